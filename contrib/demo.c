@@ -1,5 +1,5 @@
-/* A service to look at: an HTTP server of one screen that knows nothing of rollcall. contrib/try registers some of these,
- * checks them, and kills one.
+/* A service to look at: an HTTP server of one screen that knows nothing of rollcall. contrib/try registers some of
+ * these, checks them, and kills one.
  *
  *     demo ADDRESS PORT NAME
  *

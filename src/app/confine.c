@@ -22,9 +22,8 @@ static int drop_privileges(const struct server *s, struct err *e)
 bool server_runs_programs(const struct config *c)
 {
     size_t i = 0;
-    while (i < c->n_notify && !notifier_runs_programs(&c->notify[i])) {
+    while (i < c->n_notify && !notifier_runs_programs(&c->notify[i]))
         i++;
-    }
     return c->n_scripts > 0 || i < c->n_notify;
 }
 
@@ -35,21 +34,18 @@ static void enter_sandbox(struct server *s)
     const struct sandbox_options o = {.runs_programs = server_runs_programs(c),
                                       .is_strict = c->server.sandbox == CONFIG_SANDBOX_STRICT};
     struct err e;
-    if (c->server.sandbox == CONFIG_SANDBOX_NO) {
+    if (c->server.sandbox == CONFIG_SANDBOX_NO)
         return;
-    }
-    if (sandbox_enter(&o, &e) == 0) {
+    if (sandbox_enter(&o, &e) == 0)
         s->runs_no_programs = !o.runs_programs;
-    } else {
+    else
         log_event(LOG_LEVEL_WARN, "no_sandbox", "why", e.text, NULL);
-    }
 }
 
 int server_confine(struct server *s, struct err *e)
 {
     int rc = drop_privileges(s, e);
-    if (rc == 0) {
+    if (rc == 0)
         enter_sandbox(s);
-    }
     return rc;
 }

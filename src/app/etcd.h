@@ -8,6 +8,7 @@
 #include "cluster/etcd.h"
 
 /* ERR_NOMEM, ERR_BADARG, ERR_IO (a certificate). etcd_client_free frees it. */
-int etcd_open(struct ev_loop *loop, const struct inputs *in, uint64_t seed, struct etcd **out, struct err *e) MUST_CHECK;
+int etcd_open(struct ev_loop *loop, const struct inputs *in, uint64_t seed, struct etcd **out,
+              struct err *e) MUST_CHECK;
 
 #endif

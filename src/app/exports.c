@@ -1,5 +1,5 @@
-/* The happy path is engine/export.h's; here are the client, the log and how long keys outlive their writer. What can go wrong
- * with etcd becomes a line of log, and nothing else. */
+/* The happy path is engine/export.h's; here are the client, the log and how long keys outlive their writer. What can go
+ * wrong with etcd becomes a line of log, and nothing else. */
 #include "config.h" /* _GNU_SOURCE */
 
 #include "app/exports.h"
@@ -23,11 +23,10 @@ static void on_tell(void *arg, const char *why)
 {
     struct exports *x = arg;
     snprintf(x->waits, sizeof(x->waits), "%s", why != NULL ? why : "");
-    if (why != NULL) {
+    if (why != NULL)
         log_event(LOG_LEVEL_WARN, "export_waits", "why", why, "now", "it is tried again", NULL);
-    } else {
+    else
         log_event(LOG_LEVEL_INFO, "export_goes_on", NULL);
-    }
 }
 
 static void on_wake(void *arg)
@@ -54,13 +53,11 @@ static int make_export(struct exports *x, const struct imports_parts *parts)
 int exports_new(const struct imports_parts *parts, struct exports **out)
 {
     *out = NULL;
-    if (parts->inputs->config->etcd.n_export == 0) {
+    if (parts->inputs->config->etcd.n_export == 0)
         return 0;
-    }
     struct exports *x = calloc(1, sizeof(*x));
-    if (x == NULL) {
+    if (x == NULL)
         return ERR_NOMEM;
-    }
     x->turn = parts->turn;
     x->node = parts->node;
     int rc = make_export(x, parts);
@@ -82,9 +79,8 @@ void exports_free(struct exports *x)
 
 void exports_change(struct exports *x, const struct effect *change)
 {
-    if (x != NULL) {
+    if (x != NULL)
         export_change(x->export, change);
-    }
 }
 
 void exports_turn(struct exports *x, bool has_registry)
@@ -108,7 +104,6 @@ const char *exports_waits(const struct exports *x)
 void exports_counts(const struct exports *x, struct export_counts *out)
 {
     *out = (struct export_counts){.keys = 0};
-    if (x != NULL) {
+    if (x != NULL)
         export_counts(x->export, out);
-    }
 }

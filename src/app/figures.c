@@ -17,9 +17,8 @@ static uint64_t resident_bytes(void)
     unsigned long long pages = 0;
     FILE *f = fopen("/proc/self/statm", "re");
     if (f != NULL) {
-        if (fscanf(f, "%*u %llu", &pages) != 1) {
+        if (fscanf(f, "%*u %llu", &pages) != 1)
             pages = 0;
-        }
         fclose(f);
     }
     return pages * (uint64_t)sysconf(_SC_PAGESIZE);
@@ -92,9 +91,8 @@ static void store(const struct server *s, struct figures *f)
 {
     struct store_status now = {.writes = 0};
     f->store = s->store_vtable->name;
-    if (s->store_vtable->status != NULL) {
+    if (s->store_vtable->status != NULL)
         s->store_vtable->status(s->store, &now);
-    }
     f->store_writes = now.writes;
     f->store_commits = now.commits;
     f->store_waiting = now.waiting;
@@ -107,17 +105,15 @@ static void cluster(const struct server *s, struct figures *f)
     struct cluster_status now;
     struct cluster_node node;
     f->cluster_age_ms = f->cluster_lag = f->cluster_nodes = FIGURE_NONE;
-    if (s->node == NULL) {
+    if (s->node == NULL)
         return;
-    }
     const struct cluster *c = node_cluster(s->node);
     cluster_status(c, &now);
     f->cluster_age_ms = now.age_ms;
     f->cluster_lag = now.lag > 0 ? (uint64_t)now.lag : 0;
     f->cluster_nodes = 0;
-    for (size_t i = 0; cluster_node_at(c, i, &node); i++) {
+    for (size_t i = 0; cluster_node_at(c, i, &node); i++)
         f->cluster_nodes += node.is_live;
-    }
 }
 
 /* A server without regions has none of these. */
@@ -156,14 +152,11 @@ void server_figures(void *arg, struct figures *f)
 const char *server_is_unready(void *arg)
 {
     const struct server *s = arg;
-    if (s->node != NULL && !node_is_ready(s->node)) {
+    if (s->node != NULL && !node_is_ready(s->node))
         return "what the cluster has registered is not known yet";
-    }
-    if (!imports_is_ready(s->imports)) {
+    if (!imports_is_ready(s->imports))
         return "what others have in etcd is not known yet";
-    }
-    if (s->node != NULL && cluster_is_stale(node_cluster(s->node))) {
+    if (s->node != NULL && cluster_is_stale(node_cluster(s->node)))
         return "stale: etcd does not answer, or not in time";
-    }
     return publish_behind_since_ms(s->publisher) != 0 ? "the answers are behind: a worker stands still" : NULL;
 }

@@ -40,15 +40,12 @@ static bool is_this_server(const struct sockets *s, const struct forward_server 
     struct own_address a = {.server = server};
     for (size_t i = 0; i < s->n_dns; i++) {
         const struct config_listen *at = &s->dns[i];
-        if (at->port != server->port || (at->is_v6 != server->is_v6 && !at->is_v6)) {
+        if (at->port != server->port || (at->is_v6 != server->is_v6 && !at->is_v6))
             continue;
-        }
-        if (at->is_v6 == server->is_v6 && memcmp(at->address, server->address, at->is_v6 ? 16 : 4) == 0) {
+        if (at->is_v6 == server->is_v6 && memcmp(at->address, server->address, at->is_v6 ? 16 : 4) == 0)
             return true;
-        }
-        if (listen_is_wildcard(at) && host_networks(on_own_address, &a) == 0 && a.is_own) {
+        if (listen_is_wildcard(at) && host_networks(on_own_address, &a) == 0 && a.is_own)
             return true;
-        }
     }
     return false;
 }
@@ -57,12 +54,10 @@ static void add_server(struct gathering *g, const struct forward_server *server,
 {
     struct forward_options *o = g->o;
     size_t i = 0;
-    if (is_this_server(g->sockets, server)) {
+    if (is_this_server(g->sockets, server))
         return;
-    }
-    while (i < o->n_servers && memcmp(&o->servers[i], server, sizeof(*server)) != 0) {
+    while (i < o->n_servers && memcmp(&o->servers[i], server, sizeof(*server)) != 0)
         i++;
-    }
     if (i == FORWARD_SERVERS_MAX) {
         log_event(LOG_LEVEL_WARN, "forward_too_many", "why", "only the first 32 upstreams are asked", NULL);
         return;
@@ -81,24 +76,20 @@ static void add_file(struct gathering *g, const char *path)
     struct forward_server servers[CONFIG_LIST_MAX];
     memset(servers, 0, sizeof(servers));
     int n = host_name_servers(path, servers, CONFIG_LIST_MAX);
-    if (n < 0) {
+    if (n < 0)
         log_event(LOG_LEVEL_WARN, "forward_file", "file", path, "why", "it cannot be read", NULL);
-    }
-    for (int i = 0; i < n; i++) {
+    for (int i = 0; i < n; i++)
         add_server(g, &servers[i], false);
-    }
 }
 
 /* Before it is resolved it is nobody. */
 static void add_host(struct gathering *g, const struct config_upstream *u)
 {
     size_t at = 0;
-    while (at < g->forwarding->n_hosts && strcmp(g->forwarding->hosts[at].name, u->host) != 0) {
+    while (at < g->forwarding->n_hosts && strcmp(g->forwarding->hosts[at].name, u->host) != 0)
         at++;
-    }
-    if (at == g->forwarding->n_hosts) {
+    if (at == g->forwarding->n_hosts)
         return;
-    }
     const struct host_addresses *a = hosts_addresses(&g->forwarding->hosts[at].follower);
     for (size_t i = 0; i < (size_t)a->n_v4 + a->n_v6; i++) {
         struct forward_server server;
@@ -117,13 +108,12 @@ static void add_upstream(struct gathering *g, const struct config_upstream *u)
     server.is_v6 = u->is_v6;
     server.port = u->port;
     memcpy(server.address, u->address, sizeof(server.address));
-    if (u->file[0] != '\0') {
+    if (u->file[0] != '\0')
         add_file(g, u->file);
-    } else if (u->host[0] != '\0') {
+    else if (u->host[0] != '\0')
         add_host(g, u);
-    } else {
+    else
         add_server(g, &server, false);
-    }
 }
 
 /* `number`: of a section [forward DOMAIN], from 1. */
@@ -155,31 +145,29 @@ static void add_route(struct gathering *g, const struct config_forward *section,
 static bool has_only_hosts(const struct config_forward *section)
 {
     size_t i = 0;
-    while (i < section->n_upstreams && section->upstreams[i].host[0] != '\0') {
+    while (i < section->n_upstreams && section->upstreams[i].host[0] != '\0')
         i++;
-    }
     return i == section->n_upstreams;
 }
 
 /* Whom to ask for the names of hosts: upstreams, but for the root none that is itself known by its name, which could
  * not be found again after it has moved. Where there are no others, whom the system would ask. */
-static void choose_for_names(const struct gathering *all, const struct config_forward *root, struct forward_options *out)
+static void choose_for_names(const struct gathering *all, const struct config_forward *root,
+                             struct forward_options *out)
 {
     struct gathering g = {.forwarding = all->forwarding, .sockets = all->sockets, .o = out};
     memcpy(out, all->o, sizeof(*out));
     bool has_root = out->n_routes > 0 && out->routes[0].domain.len == 1;
-    if (!has_root && out->n_routes == FORWARD_ROUTES_MAX) {
+    if (!has_root && out->n_routes == FORWARD_ROUTES_MAX)
         return;
-    }
     if (!has_root) {
         memmove(&out->routes[1], &out->routes[0], out->n_routes++ * sizeof(out->routes[0]));
         memset(&out->routes[0], 0, sizeof(out->routes[0]));
         out->routes[0].domain.len = 1;
     }
     g.servers = out->routes[0].servers & ~all->named;
-    if (has_only_hosts(root)) {
+    if (has_only_hosts(root))
         add_file(&g, SYSTEM_FILE);
-    }
     out->routes[0].servers = g.servers;
 }
 
@@ -203,19 +191,16 @@ void forwarding_networks(const struct config_clients *c, networks_add *add, void
     static const struct config_network loopback_v6 = {.is_v6 = true, .prefix_len = 128, .address = {[15] = 1}};
     struct visit v = {.add = add, .list = list};
     bool is_well = true;
-    if (c->has_local) { /* they ask most */
+    if (c->has_local) /* they ask most */
         is_well = add(list, &loopback) && add(list, &loopback_v6) && host_networks(on_network, &v) == 0;
-    }
-    for (size_t i = 0; i < c->n; i++) {
+    for (size_t i = 0; i < c->n; i++)
         is_well = add(list, &c->networks[i]) && is_well;
-    }
     if (v.is_full) {
         log_event(LOG_LEVEL_WARN, "too_many_networks", "why",
                   "this host has more networks than a list of clients can hold", NULL);
     }
-    if (!is_well) {
+    if (!is_well)
         log_event(LOG_LEVEL_WARN, "networks_unknown", "why", "the networks of this host are not all known", NULL);
-    }
 }
 
 static bool add_to_acl(void *acl, const struct config_network *network)
@@ -234,12 +219,10 @@ void forwarding_options(const struct forwarding *f, const struct config *c, cons
 {
     struct gathering g = {.forwarding = f, .sockets = sockets, .o = &out->forward};
     memset(&out->forward, 0, sizeof(out->forward));
-    if (c->forward.n_upstreams > 0) {
+    if (c->forward.n_upstreams > 0)
         add_route(&g, &c->forward, 0);
-    }
-    for (size_t i = 0; i < c->n_forward_domains; i++) {
+    for (size_t i = 0; i < c->n_forward_domains; i++)
         add_route(&g, &c->forward_domains[i], (uint32_t)i + 1);
-    }
     choose_for_names(&g, &c->forward, names);
     out->forward.timeout_ms = c->forward.timeout_ms;
     out->forward.tries = c->forward.tries;
@@ -252,8 +235,8 @@ void forwarding_options(const struct forwarding *f, const struct config *c, cons
 
 /* ── files and names that change ── */
 
-/* Looks by itself: inotify does not tell of a file that a link leads to, which resolv.conf often is, and may not be there
- * yet when this host starts. */
+/* Looks by itself: inotify does not tell of a file that a link leads to, which resolv.conf often is, and may not be
+ * there yet when this host starts. */
 static void on_look(struct ev_loop *loop, struct ev_timer *look, int events)
 {
     struct forwarding *f = look->data;
@@ -272,9 +255,8 @@ static void on_look(struct ev_loop *loop, struct ev_timer *look, int events)
         f->networks = networks;
         has_changed = true;
     }
-    if (has_changed) {
+    if (has_changed)
         f->changed(f->arg);
-    }
 }
 
 static void on_host(struct host_follower *follower)
@@ -285,34 +267,30 @@ static void on_host(struct host_follower *follower)
 
 static void watch_file(struct forwarding *f, const char *path)
 {
-    if (f->n_files < FORWARDING_FILES) {
+    if (f->n_files < FORWARDING_FILES)
         f->files[f->n_files++] = (struct forwarding_file){path, host_name_servers_digest(path)};
-    }
 }
 
 static void watch_host(struct forwarding *f, const char *name)
 {
-    if (f->n_hosts == FORWARD_SERVERS_MAX) {
+    if (f->n_hosts == FORWARD_SERVERS_MAX)
         return;
-    }
     struct forwarding_host *host = &f->hosts[f->n_hosts];
     *host = (struct forwarding_host){.owner = f, .name = name, .follower = {.told = on_host, .is_urgent = true}};
-    if (hosts_follow(f->resolved, name, clock_mono_ms(), &host->follower) == 0) {
+    if (hosts_follow(f->resolved, name, clock_mono_ms(), &host->follower) == 0)
         f->n_hosts++;
-    } else {
+    else
         log_event(LOG_LEVEL_WARN, "forward_host", "name", name, "why", "out of memory", NULL);
-    }
 }
 
 static void watch_section(struct forwarding *f, const struct config_forward *section)
 {
     for (size_t i = 0; i < section->n_upstreams; i++) {
         const struct config_upstream *u = &section->upstreams[i];
-        if (u->file[0] != '\0') {
+        if (u->file[0] != '\0')
             watch_file(f, u->file);
-        } else if (u->host[0] != '\0') {
+        else if (u->host[0] != '\0')
             watch_host(f, u->host);
-        }
     }
 }
 
@@ -320,12 +298,10 @@ void forwarding_watch(struct forwarding *f, const struct config *c)
 {
     forwarding_stop(f);
     watch_section(f, &c->forward);
-    for (size_t i = 0; i < c->n_forward_domains; i++) {
+    for (size_t i = 0; i < c->n_forward_domains; i++)
         watch_section(f, &c->forward_domains[i]);
-    }
-    if (has_only_hosts(&c->forward)) {
+    if (has_only_hosts(&c->forward))
         watch_file(f, SYSTEM_FILE); /* for the names of hosts */
-    }
     f->networks = host_networks_digest();
     ev_timer_init(&f->look, on_look, LOOK_S, LOOK_S);
     f->look.data = f;
@@ -335,8 +311,7 @@ void forwarding_watch(struct forwarding *f, const struct config *c)
 void forwarding_stop(struct forwarding *f)
 {
     ev_timer_stop(f->loop, &f->look);
-    for (size_t i = 0; i < f->n_hosts; i++) {
+    for (size_t i = 0; i < f->n_hosts; i++)
         hosts_leave(f->resolved, &f->hosts[i].follower);
-    }
     f->n_files = f->n_hosts = 0;
 }

@@ -48,8 +48,8 @@ void forwarding_networks(const struct config_clients *c, networks_add *add, void
  * names are known to `f` once they were looked up. `names`: whom to ask for the names of hosts. */
 void forwarding_options(const struct forwarding *f, const struct config *c, const struct sockets *sockets,
                         struct worker_options *out, struct forward_options *names);
-/* Calls `changed` when one of the files that `c` names changes, what one of its names stands for, or an address of this host;
- * `c` lives as long.
+/* Calls `changed` when one of the files that `c` names changes, what one of its names stands for, or an address of this
+ * host; `c` lives as long.
  * Replaces what was watched before. `f` is zero at first but for loop, resolved, changed and arg. */
 void forwarding_watch(struct forwarding *f, const struct config *c);
 void forwarding_stop(struct forwarding *f);

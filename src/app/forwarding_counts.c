@@ -1,5 +1,6 @@
-/* What INFO, /metrics and the log tell of forwarding: the counters of all workers together, and how upstreams do. Each worker
- * knows them from its own traffic; the one that has had the best answers is believed, and any that has found a circle. */
+/* What INFO, /metrics and the log tell of forwarding: the counters of all workers together, and how upstreams do. Each
+ * worker knows them from its own traffic; the one that has had the best answers is believed, and any that has found a
+ * circle. */
 #include "config.h" /* _GNU_SOURCE */
 
 #include <inttypes.h>
@@ -34,9 +35,8 @@ static struct forward_health health(const struct server *s, size_t server)
         struct forward_health h = forward_health(worker_forward(s->workers[i]), server);
         bool is_known = h.rtt_us != 0 || h.silent != 0, is_first = best.rtt_us == 0 && best.silent == 0;
         uint64_t troubles = (uint64_t)h.silent + h.errors, least = (uint64_t)best.silent + best.errors;
-        if (is_known && (is_first || troubles < least || (troubles == least && h.rtt_us < best.rtt_us))) {
+        if (is_known && (is_first || troubles < least || (troubles == least && h.rtt_us < best.rtt_us)))
             best = h;
-        }
         is_loop |= h.is_loop;
     }
     best.is_loop = is_loop;
@@ -45,15 +45,12 @@ static struct forward_health health(const struct server *s, size_t server)
 
 static const char *state_of(const struct forward_health *h)
 {
-    if (h->is_loop) {
+    if (h->is_loop)
         return "asks this server in turn";
-    }
-    if (h->silent > 0) {
+    if (h->silent > 0)
         return "does not answer";
-    }
-    if (h->errors > 0) {
+    if (h->errors > 0)
         return h->rcode == DNS_REFUSED ? "refuses" : "fails";
-    }
     return h->rtt_us > 0 ? "answers" : "was not asked yet";
 }
 
@@ -74,11 +71,9 @@ void server_forward_info(void *arg, struct buf *out)
     const struct config_forward *c = &s->inputs->config->forward;
     struct buf files;
     buf_init(&files, 0);
-    for (size_t i = 0; i < c->n_upstreams; i++) {
-        if (c->upstreams[i].file[0] != '\0') {
+    for (size_t i = 0; i < c->n_upstreams; i++)
+        if (c->upstreams[i].file[0] != '\0')
             buf_printf(&files, "%s%s", files.len > 0 ? "," : "", c->upstreams[i].file);
-        }
-    }
     command_info_line(out, "upstream_files", "%s", buf_cstr(&files));
     buf_fini(&files);
     for (size_t i = 0; i < s->forwarding.n_servers; i++) {
@@ -102,8 +97,8 @@ static void tell(const struct server *s)
         struct forward_health h = health(s, i);
         buf_printf(&why, "%s%s %s", why.len > 0 ? ", " : "", text_of(&s->forwarding.servers[i], text), state_of(&h));
     }
-    log_event(LOG_LEVEL_WARN, "upstreams_failing", "why", buf_cstr(&why), "now", "names outside the domains are not answered",
-              NULL);
+    log_event(LOG_LEVEL_WARN, "upstreams_failing", "why", buf_cstr(&why), "now",
+              "names outside the domains are not answered", NULL);
     buf_fini(&why);
 }
 
@@ -114,9 +109,8 @@ static int judge(const struct server *s, size_t server)
     bool is_well = false;
     for (unsigned i = 0; i < s->n_workers; i++) {
         struct forward_health h = forward_health(worker_forward(s->workers[i]), server);
-        if (h.is_loop) {
+        if (h.is_loop)
             return -1;
-        }
         is_well |= h.rtt_us > 0 && h.silent == 0 && h.errors == 0;
         errors += h.errors;
         silent += h.silent;

@@ -36,21 +36,17 @@ int server_http_secrets(struct server *s, struct err *e)
 {
     const struct config *c = s->inputs->config;
     size_t len;
-    if (c->http.n_tls_listen == 0) {
+    if (c->http.n_tls_listen == 0)
         return 0;
-    }
     struct http_secrets *secrets = s->http_secrets = calloc(1, sizeof(*secrets));
-    if (secrets == NULL) {
+    if (secrets == NULL)
         return ERR_NOMEM;
-    }
     s->http_certificate = host_file_digest(c->http.tls_cert);
     int rc = secret_load(c->http.tls_cert, "tls_cert", PEM_MAX, false, &secrets->certificate, &len, e);
-    if (rc == 0) {
+    if (rc == 0)
         rc = secret_load(c->http.tls_key, "tls_key", PEM_MAX, true, &secrets->key, &len, e);
-    }
-    if (rc == 0 && c->http.tls_client_ca != NULL) {
+    if (rc == 0 && c->http.tls_client_ca != NULL)
         rc = secret_load(c->http.tls_client_ca, "tls_client_ca", PEM_MAX, false, &secrets->client_ca, &len, e);
-    }
     return rc;
 }
 
@@ -78,9 +74,8 @@ void server_http_limits(const struct config *c, struct httpd_limits *out)
 static int listen_to(struct server *s, const struct socket_list *list, bool is_tls)
 {
     int rc = 0;
-    for (size_t i = 0; rc == 0 && i < list->n; i++) {
+    for (size_t i = 0; rc == 0 && i < list->n; i++)
         rc = httpd_listen(s->httpd, list->fds[i], is_tls);
-    }
     return rc;
 }
 
@@ -109,9 +104,8 @@ static void set_address(struct server *s)
 int server_http_new(struct server *s, struct err *e)
 {
     const struct config *c = s->inputs->config;
-    if (s->sockets.http.n + s->sockets.http_tls.n == 0) {
+    if (s->sockets.http.n + s->sockets.http_tls.n == 0)
         return 0;
-    }
     set_address(s);
     struct httpd_tls tls = {.certificate = NULL};
     struct httpd_options o = {
@@ -138,8 +132,7 @@ int server_http_new(struct server *s, struct err *e)
     s->notifying.troubles.http_ends_us = o.tls != NULL ? tls_certificate_ends_us(o.tls->certificate) : 0;
     int rc = httpd_new(&o, &s->httpd, e);
     server_http_forget(s);
-    if (rc == 0) {
+    if (rc == 0)
         rc = listen_to(s, &s->sockets.http, false);
-    }
     return rc == 0 ? listen_to(s, &s->sockets.http_tls, true) : rc;
 }

@@ -1,5 +1,5 @@
-/* The happy path: a key appears, its instance is placed and answered at the end of the same turn; nothing of it is in the
- * store, because etcd has it. What can go wrong is import.h's business; here it becomes a line of log. */
+/* The happy path: a key appears, its instance is placed and answered at the end of the same turn; nothing of it is in
+ * the store, because etcd has it. What can go wrong is import.h's business; here it becomes a line of log. */
 #include "config.h" /* _GNU_SOURCE */
 
 #include "app/imports_private.h"
@@ -15,11 +15,9 @@
 /* What is there at the start is no news: thousands of lines of log, and changes that nobody follows yet. */
 static void carry_out(struct imports *m)
 {
-    for (size_t i = 0; i < m->effects.n; i++) {
-        if (m->patient_ms != 0 && m->effects.items[i].type == EFFECT_CHANGE) {
+    for (size_t i = 0; i < m->effects.n; i++)
+        if (m->patient_ms != 0 && m->effects.items[i].type == EFFECT_CHANGE)
             m->effects.items[i].u.change.is_quiet = true;
-        }
-    }
     core_effects(m->parts.core, &m->effects, m->time);
     effects_clear(&m->effects);
 }
@@ -37,13 +35,13 @@ const char *imports_key(const struct registry *r, const char *service, const cha
     return origin_of(r, service, id, true);
 }
 
-/* While another process has the registry nothing changes in this one. What is refused as if memory had run out comes again soon. */
+/* While another process has the registry nothing changes in this one. What is refused as if memory had run out comes
+ * again soon. */
 static int on_place(void *arg, const struct import_instance *i, const char *key, struct err *e)
 {
     struct imports *m = arg;
-    if (!m->has_registry) {
+    if (!m->has_registry)
         return ERR_NOMEM;
-    }
     char origin[sizeof(IMPORT_ORIGIN) + IMPORT_KEY_MAX];
     const char *file = origin_of(m->parts.registry, i->service, i->desc->id, false);
     if (file != NULL) {
@@ -59,9 +57,8 @@ static int on_place(void *arg, const struct import_instance *i, const char *key,
 static int on_take(void *arg, const struct import_instance *i)
 {
     struct imports *m = arg;
-    if (!m->has_registry) {
+    if (!m->has_registry)
         return ERR_NOMEM;
-    }
     int rc = registry_unplace(m->parts.registry, i->service, i->desc->id, m->time->now_ms, &m->effects);
     carry_out(m);
     core_forget(m->parts.core, i->service, i->desc->id);
@@ -101,9 +98,8 @@ static int make_import(struct imports *m)
     struct import_options o = {.limits = c->registry.options.limits, .seed = m->parts.seed};
     struct import_source *sources;
     int rc = import_sources(c->etcd.import, c->etcd.n_import, c->dns.domains, c->dns.n_domains, &sources, &o.n_sources);
-    for (size_t i = 0; rc == 0 && i < o.n_sources; i++) {
+    for (size_t i = 0; rc == 0 && i < o.n_sources; i++)
         sources[i].is_marked = is_shared;
-    }
     if (rc == 0) {
         o.sources = sources;
         rc = import_new(&o, &sink, m->parts.etcd, &m->import);
@@ -115,13 +111,11 @@ static int make_import(struct imports *m)
 int imports_new(const struct imports_parts *parts, struct imports **out)
 {
     *out = NULL;
-    if (parts->inputs->config->etcd.n_import == 0) {
+    if (parts->inputs->config->etcd.n_import == 0)
         return 0;
-    }
     struct imports *m = calloc(1, sizeof(*m));
-    if (m == NULL) {
+    if (m == NULL)
         return ERR_NOMEM;
-    }
     m->parts = *parts;
     m->time = turn_time(parts->turn);
     m->patient_ms = parts->node == NULL ? m->time->mono_ms + PATIENCE_MS : 0; /* a cluster's registry has them */
@@ -150,9 +144,8 @@ void imports_free(struct imports *m)
 void imports_turn(struct imports *m, bool has_registry)
 {
     struct import_counts now;
-    if (m == NULL) {
+    if (m == NULL)
         return;
-    }
     m->has_registry = has_registry;
     import_turn(m->import, m->time->mono_ms);
     import_counts(m->import, &now);
@@ -171,9 +164,8 @@ void imports_turn(struct imports *m, bool has_registry)
 
 uint64_t imports_next_ms(const struct imports *m)
 {
-    if (m == NULL) {
+    if (m == NULL)
         return UINT64_MAX;
-    }
     uint64_t next_ms = import_next_ms(m->import);
     uint64_t own_ms = m->parts.node != NULL ? imports_lead_ms(m) : m->patient_ms != 0 ? m->patient_ms : UINT64_MAX;
     return own_ms < next_ms ? own_ms : next_ms;
@@ -192,7 +184,6 @@ const char *imports_waits(const struct imports *m)
 void imports_counts(const struct imports *m, struct import_counts *out)
 {
     *out = (struct import_counts){.keys = 0};
-    if (m != NULL) {
+    if (m != NULL)
         import_counts(m->import, out);
-    }
 }

@@ -2,11 +2,11 @@
  * say, as anybody would, so that the instances are checked, shared out and answered like all others. Each says in its
  * metadata which key it is.
  *
- * The happy path: a key changes, its instance is due, and at the end of the turn what the key says is compared with what
- * is registered: one of REGISTER, DEREGISTER and nothing follows.
+ * The happy path: a key changes, its instance is due, and at the end of the turn what the key says is compared with
+ * what is registered: one of REGISTER, DEREGISTER and nothing follows.
  *
- * What can go wrong: this node becomes the leader late, a request is refused, somebody deregisters an instance whose key
- * is there. All of it ends in another comparison. Who has registered the same id without a key keeps it. */
+ * What can go wrong: this node becomes the leader late, a request is refused, somebody deregisters an instance whose
+ * key is there. All of it ends in another comparison. Who has registered the same id without a key keeps it. */
 #include "config.h" /* _GNU_SOURCE */
 
 #include "app/imports_private.h"
@@ -28,9 +28,8 @@ struct due {
 static int add_due(struct imports *m, const char *service, const char *id)
 {
     struct due *d = malloc(sizeof(*d));
-    if (d == NULL) {
+    if (d == NULL)
         return ERR_NOMEM;
-    }
     strcpy(d->service, service); /* both are names that were checked */
     strcpy(d->id, id);
     list_push(&m->due, &d->link);
@@ -56,9 +55,8 @@ static void settle(struct imports *m, const struct due *d)
     const struct import_instance *wanted = import_find(m->import, d->service, d->id);
     const struct instance *there = registry_find(m->parts.registry, d->service, d->id);
     struct event ev = {.request = REQUEST_IMPORT, .service = d->service, .id = d->id};
-    if (there != NULL && !description_is_imported(there->desc)) {
+    if (there != NULL && !description_is_imported(there->desc))
         return;
-    }
     if (wanted != NULL && (there == NULL || !description_is_same(there->desc, wanted->desc))) {
         ev.type = EVENT_REGISTER;
         ev.u.reg.desc = wanted->desc;
@@ -73,9 +71,8 @@ static void settle(struct imports *m, const struct due *d)
 void imports_reply(struct imports *m, const struct effect *reply)
 {
     const char *why = reply->u.reply.text;
-    if (reply->u.reply.code == 0) {
+    if (reply->u.reply.code == 0)
         return;
-    }
     if (m->time->mono_ms >= m->tell_ms) { /* what is wrong with one is wrong with many, each time */
         m->tell_ms = m->time->mono_ms + TELL_MS;
         log_event(LOG_LEVEL_WARN, "import_refused", "why", why, "now", "it is tried again", NULL);
@@ -86,13 +83,11 @@ void imports_reply(struct imports *m, const struct effect *reply)
 void imports_change(struct imports *m, const struct effect *change)
 {
     const struct description *old = change->u.change.old_desc;
-    if (m == NULL || !m->is_leader || old == NULL || old == change->u.change.new_desc) {
+    if (m == NULL || !m->is_leader || old == NULL || old == change->u.change.new_desc)
         return;
-    }
     const char *service = change->u.change.service->name;
-    if (import_find(m->import, service, old->id) != NULL && add_due(m, service, old->id) != 0) {
+    if (import_find(m->import, service, old->id) != NULL && add_due(m, service, old->id) != 0)
         m->look_ms = m->time->mono_ms + AGAIN_MS;
-    }
 }
 
 /* ── all of them ── */
@@ -101,12 +96,12 @@ void imports_change(struct imports *m, const struct effect *change)
 static int look_for_orphans(struct imports *m)
 {
     int rc = 0;
-    for (struct service *s = registry_each(m->parts.registry, NULL); s != NULL; s = registry_each(m->parts.registry, s)) {
+    for (struct service *s = registry_each(m->parts.registry, NULL); s != NULL;
+         s = registry_each(m->parts.registry, s)) {
         for (struct list *at = s->ordered.next; at != &s->ordered && rc == 0; at = at->next) {
             const struct instance *i = CONTAINER_OF(at, struct instance, link);
-            if (description_is_imported(i->desc) && import_find(m->import, s->name, i->desc->id) == NULL) {
+            if (description_is_imported(i->desc) && import_find(m->import, s->name, i->desc->id) == NULL)
                 rc = add_due(m, s->name, i->desc->id);
-            }
         }
     }
     return rc;
@@ -116,9 +111,8 @@ static int look(struct imports *m)
 {
     int rc = look_for_orphans(m);
     for (const struct import_instance *i = import_each(m->import, NULL); i != NULL && rc == 0;
-         i = import_each(m->import, i)) {
+         i = import_each(m->import, i))
         rc = add_due(m, i->service, i->desc->id);
-    }
     return rc;
 }
 
@@ -127,15 +121,13 @@ void imports_lead(struct imports *m)
     struct import_counts now;
     import_counts(m->import, &now);
     bool is_leader = now.is_complete && m->has_registry && cluster_is_leader(node_cluster(m->parts.node));
-    if (is_leader && (!m->is_leader || m->time->mono_ms >= m->look_ms)) {
+    if (is_leader && (!m->is_leader || m->time->mono_ms >= m->look_ms))
         m->look_ms = look(m) == 0 ? UINT64_MAX : m->time->mono_ms + AGAIN_MS;
-    }
     m->is_leader = is_leader;
     while (!list_is_empty(&m->due) && !(is_leader && core_is_full(m->parts.core))) {
         struct due *d = CONTAINER_OF(m->due.next, struct due, link);
-        if (is_leader) {
+        if (is_leader)
             settle(m, d);
-        }
         list_remove(&d->link);
         free(d);
     }

@@ -17,10 +17,10 @@ struct imports {
     char waits[ERR_TEXT_MAX]; /* for etcd, and why; "": it does not */
 
     /* of a node of a cluster */
-    struct list due;      /* of struct due: names that may differ from what is registered */
-    uint64_t look_ms;     /* to look at all of them; UINT64_MAX: no need */
-    bool is_leader;       /* and has looked */
-    uint64_t tell_ms;     /* before that the log is not told again of a refusal */
+    struct list due;  /* of struct due: names that may differ from what is registered */
+    uint64_t look_ms; /* to look at all of them; UINT64_MAX: no need */
+    bool is_leader;   /* and has looked */
+    uint64_t tell_ms; /* before that the log is not told again of a refusal */
 };
 
 /* imports_cluster.c: the sink of engine/import.h there, and the end of a turn. */

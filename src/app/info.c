@@ -16,9 +16,8 @@ static void info_processors(const struct server *s, struct buf *out)
     buf_init(&list, 0);
     for (unsigned i = 0; s->workers != NULL && i < s->n_workers && s->workers[i] != NULL; i++) {
         int cpu = worker_cpu(s->workers[i]);
-        if (cpu != WORKER_ANYWHERE) {
+        if (cpu != WORKER_ANYWHERE)
             buf_printf(&list, "%s%d", i > 0 ? "," : "", cpu);
-        }
     }
     command_info_line(out, "worker_cpus", "%s", buf_cstr(&list));
     buf_fini(&list);
@@ -114,12 +113,10 @@ static void info_dns(void *arg, struct buf *out)
     const struct server *s = arg;
     uint64_t behind_since_ms = publish_behind_since_ms(s->publisher);
     info_domains(s->inputs->config, out);
-    for (size_t i = 0; i < sizeof(answers) / sizeof(answers[0]); i++) {
+    for (size_t i = 0; i < sizeof(answers) / sizeof(answers[0]); i++)
         command_info_line(out, answers[i].name, "%" PRIu64, sum_answers(s, answers[i].offset));
-    }
-    for (size_t i = 0; i < sizeof(io) / sizeof(io[0]); i++) {
+    for (size_t i = 0; i < sizeof(io) / sizeof(io[0]); i++)
         command_info_line(out, io[i].name, "%" PRIu64, sum_io(s, io[i].offset));
-    }
     struct publish_counts names;
     publish_counts(s->publisher, &names);
     command_info_line(out, "names_hot", "%" PRIu64, names.hot);
@@ -165,9 +162,8 @@ static void info_services(void *arg, struct buf *out)
     const struct server *s = arg;
     const char *path = s->inputs->config->registry.services_dir;
     struct placed_counts n = {.files = 0};
-    if (s->services != NULL) {
+    if (s->services != NULL)
         services_counts(s->services, &n);
-    }
     command_info_line(out, "services_dir", "%s", path != NULL ? path : "");
     command_info_line(out, "service_files", "%" PRIu64, n.files);
     command_info_line(out, "service_files_in_error", "%" PRIu64, n.files_bad);
@@ -202,9 +198,8 @@ static void info_export(void *arg, struct buf *out)
 static void info_http(void *arg, struct buf *out)
 {
     const struct server *s = arg;
-    if (s->httpd != NULL) {
+    if (s->httpd != NULL)
         httpd_info(s->httpd, out);
-    }
 }
 
 static void info_notify(void *arg, struct buf *out)
@@ -231,11 +226,10 @@ size_t server_info(struct server *s, struct command_info out[CONTROL_INFO_MAX])
     out[n++] = (struct command_info){.name = "health", .write = info_health, .arg = s};
     out[n++] = (struct command_info){.name = "hosts", .write = info_hosts, .arg = s};
     out[n++] = (struct command_info){.name = "store", .write = server_store_info, .arg = s};
-    if (s->node != NULL) {
+    if (s->node != NULL)
         out[n++] = (struct command_info){.name = "cluster", .write = node_info, .arg = s->node};
-    } else {
+    else
         out[n++] = (struct command_info){.name = "services", .write = info_services, .arg = s};
-    }
     out[n++] = (struct command_info){.name = "import", .write = info_import, .arg = s};
     out[n++] = (struct command_info){.name = "export", .write = info_export, .arg = s};
     out[n++] = (struct command_info){.name = "http", .write = info_http, .arg = s};

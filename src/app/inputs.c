@@ -23,9 +23,8 @@ static int check_scripts(const struct config *c, struct err *e)
 {
     struct program_table *t;
     int rc = program_table_new(c->scripts, c->n_scripts, &t, e);
-    if (rc == 0) {
+    if (rc == 0)
         program_table_free(t);
-    }
     return rc;
 }
 
@@ -34,9 +33,8 @@ static int check_scripts(const struct config *c, struct err *e)
 static int default_user(struct config *c, bool is_dev, struct err *e)
 {
     const char *user = !is_dev ? privileges_default_user() : NULL;
-    for (size_t i = 0; i < c->n_scripts; i++) {
+    for (size_t i = 0; i < c->n_scripts; i++)
         user = c->scripts[i].user == NULL ? user : NULL;
-    }
     if (user != NULL) {
         c->server.user = strdup(user);
         return c->server.user != NULL ? 0 : err_set(e, ERR_NOMEM, "%s", err_meaning(ERR_NOMEM));
@@ -48,7 +46,8 @@ static int check_processors(const struct config *c, struct err *e)
 {
     for (size_t i = 0; i < c->server.n_cpus; i++) {
         if (!worker_may_use(c->server.cpus[i])) {
-            return err_set(e, ERR_BADARG, "server.cpu_affinity: there is no processor %u, or this process may not use it",
+            return err_set(e, ERR_BADARG,
+                           "server.cpu_affinity: there is no processor %u, or this process may not use it",
                            c->server.cpus[i]);
         }
     }
@@ -95,9 +94,8 @@ static int load_notify_secrets(struct config *c, struct err *e)
     for (size_t i = 0; rc == 0 && i < c->n_notify; i++) {
         struct config_notify *n = &c->notify[i];
         rc = load_secret(n, n->password_file, &n->password, e);
-        if (rc == 0) {
+        if (rc == 0)
             rc = load_secret(n, n->secret_file, &n->secret, e);
-        }
     }
     return rc;
 }
@@ -106,9 +104,8 @@ static int load_passwords(struct inputs *in, struct err *e)
 {
     const struct config *c = in->config;
     int rc = c->registry.password_file != NULL ? password_load(c->registry.password_file, &in->password, e) : 0;
-    if (rc == 0 && c->etcd.password_file != NULL && config_uses_etcd(c)) {
+    if (rc == 0 && c->etcd.password_file != NULL && config_uses_etcd(c))
         rc = password_load(c->etcd.password_file, &in->etcd_password, e);
-    }
     return rc == 0 ? load_notify_secrets(in->config, e) : rc;
 }
 
@@ -118,9 +115,8 @@ static int check_certificates(const struct config *c, struct err *e)
     const struct tls_files files = {.ca = c->etcd.ca_file, .cert = c->etcd.cert_file, .key = c->etcd.key_file};
     struct tls *t;
     int rc = c->etcd.has_tls && config_uses_etcd(c) ? tls_new(&files, &t, e) : ERR_NOTFOUND;
-    if (rc == 0) {
+    if (rc == 0)
         tls_free(t);
-    }
     return rc == ERR_NOTFOUND ? 0 : rc;
 }
 
@@ -135,9 +131,8 @@ static int on_service_file(void *arg, const char *name, const char *text, size_t
 /* With a store that nodes share nobody reads service files. Who has some would miss what they say. */
 static int check_service_files(const struct config *c, struct err *e)
 {
-    if (strcmp(c->store.type, "etcd") != 0 || c->registry.services_dir == NULL) {
+    if (strcmp(c->store.type, "etcd") != 0 || c->registry.services_dir == NULL)
         return 0;
-    }
     int rc = services_dir_read(c->registry.services_dir, on_service_file, e, e);
     return rc == ERR_NOTFOUND ? 0 : rc;
 }
@@ -145,39 +140,29 @@ static int check_service_files(const struct config *c, struct err *e)
 int inputs_load(const struct config_source *src, struct inputs **out, struct err *e)
 {
     struct inputs *in = calloc(1, sizeof(*in));
-    if (in == NULL) {
+    if (in == NULL)
         return err_set(e, ERR_NOMEM, "%s", err_meaning(ERR_NOMEM));
-    }
     int rc = config_load(src, &in->config, e);
-    if (rc == 0) {
+    if (rc == 0)
         rc = names_load(in->config, &in->names, e);
-    }
-    if (rc == 0) {
+    if (rc == 0)
         rc = load_passwords(in, e);
-    }
-    if (rc == 0 && in->config->dns.cookie_secret_file != NULL) {
+    if (rc == 0 && in->config->dns.cookie_secret_file != NULL)
         rc = load_cookie_secrets(in->config->dns.cookie_secret_file, &in->cookie_secrets, e);
-    }
-    if (rc == 0) {
+    if (rc == 0)
         rc = check_certificates(in->config, e);
-    }
-    if (rc == 0) {
+    if (rc == 0)
         rc = check_service_files(in->config, e);
-    }
-    if (rc == 0 && in->config->http.tokens != NULL) {
+    if (rc == 0 && in->config->http.tokens != NULL)
         rc = load_tokens(in->config->http.tokens, &in->tokens, e);
-    }
-    if (rc == 0 && in->config->server.user != NULL) {
+    if (rc == 0 && in->config->server.user != NULL)
         rc = privileges_check_user(in->config->server.user, e);
-    } else if (rc == 0) {
+    else if (rc == 0)
         rc = default_user(in->config, src->is_dev, e);
-    }
-    if (rc == 0) {
+    if (rc == 0)
         rc = check_scripts(in->config, e);
-    }
-    if (rc == 0) {
+    if (rc == 0)
         rc = check_processors(in->config, e);
-    }
     if (rc != 0) {
         inputs_free(in);
         return rc;
@@ -188,9 +173,8 @@ int inputs_load(const struct config_source *src, struct inputs **out, struct err
 
 void inputs_free(struct inputs *in)
 {
-    if (in == NULL) {
+    if (in == NULL)
         return;
-    }
     password_free(in->password);
     http_tokens_free(in->tokens);
     password_free(in->etcd_password);

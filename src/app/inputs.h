@@ -1,5 +1,5 @@
-/* Everything that is read from files: configuration, zone files, password, tokens. Read whole or not at all, at start, by -t
- * and on reload, so that what -t accepts is what a start or a reload accepts. */
+/* Everything that is read from files: configuration, zone files, password, tokens. Read whole or not at all, at start,
+ * by -t and on reload, so that what -t accepts is what a start or a reload accepts. */
 #ifndef APP_INPUTS_H
 #define APP_INPUTS_H
 
@@ -11,10 +11,10 @@
 struct inputs {
     struct config *config;
     struct names names;
-    char *password;      /* of the protocol; NULL: none is asked for */
-    char *etcd_password; /* of [etcd] user; NULL: none */
+    char *password;                       /* of the protocol; NULL: none is asked for */
+    char *etcd_password;                  /* of [etcd] user; NULL: none */
     struct cookie_secrets cookie_secrets; /* none: the server makes its own */
-    struct http_tokens *tokens; /* of HTTP; NULL: none are asked for */
+    struct http_tokens *tokens;           /* of HTTP; NULL: none are asked for */
 };
 
 /* On failure nothing is left to free. */

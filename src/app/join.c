@@ -13,9 +13,8 @@
 void server_begin_turn(void *arg)
 {
     struct server *s = arg;
-    if (successor_has_registry(s)) {
+    if (successor_has_registry(s))
         return; /* who has the node's name by now: names are answered as they are */
-    }
     enum node_news news = node_begin(s->node, s->answers);
     core_begin(s->core, turn_time(s->turn));
     if (news == NODE_IS_READY) {
@@ -64,12 +63,10 @@ bool server_join(struct server *s)
         struct worker_options o;
         server_worker_options(s, s->inputs, &o); /* the resolver, which begins now, is told whom to ask */
     }
-    if (!has_joined(s)) {
+    if (!has_joined(s))
         turn_begin(s->turn);
-    }
-    while (!has_joined(s) && s->end == SERVER_GOES_ON) {
+    while (!has_joined(s) && s->end == SERVER_GOES_ON)
         ev_run(s->loop, 0);
-    }
     return s->end == SERVER_GOES_ON;
 }
 
@@ -82,13 +79,11 @@ static void on_left(void *arg)
 
 void server_leave(struct server *s)
 {
-    if (s->node == NULL || s->end == SERVER_IS_SUPERSEDED || s->end == SERVER_IS_REPLACED) {
+    if (s->node == NULL || s->end == SERVER_IS_SUPERSEDED || s->end == SERVER_IS_REPLACED)
         return;
-    }
     s->is_leaving = true;
     notifying_flush(s);
     cluster_leave(node_cluster(s->node), on_left, s);
-    if (s->is_leaving) {
+    if (s->is_leaving)
         ev_run(s->loop, 0); /* one more signal ends this, too */
-    }
 }

@@ -11,26 +11,24 @@
 static const char *why_held(const struct effect *x, char out[NOTICE_WHY_MAX])
 {
     char health[NOTICE_WHY_MAX];
-    snprintf(out, NOTICE_WHY_MAX, "flaps, hold %u in a row; %.120s", x->u.change.instance->checks->n_holds, notice_health(x, health));
+    snprintf(out, NOTICE_WHY_MAX, "flaps, hold %u in a row; %.120s", x->u.change.instance->checks->n_holds,
+             notice_health(x, health));
     return out;
 }
 
 /* What made a state of another: somebody asked for it, or else health. */
 static const char *why(const struct effect *x, char out[NOTICE_WHY_MAX])
 {
-    if (x->u.change.instance->is_draining) {
+    if (x->u.change.instance->is_draining)
         return "DRAIN";
-    }
-    if (x->u.change.instance->owner != NULL) {
+    if (x->u.change.instance->owner != NULL)
         return notice_health(x, out);
-    }
     if (x->u.change.new_state == STATE_LOST) {
         return instance_is_kept(x->u.change.instance) ? "its lease is over; kept for protect_time"
                                                       : "its lease is over, and the store does not take that";
     }
-    if (x->u.change.new_state == STATE_HELD && x->u.change.old_state != STATE_LOST) {
+    if (x->u.change.new_state == STATE_HELD && x->u.change.old_state != STATE_LOST)
         return why_held(x, out);
-    }
     return x->u.change.old_state == STATE_DRAINING ? "DRAIN OFF" : notice_health(x, out);
 }
 
@@ -49,25 +47,25 @@ static void log_policy(const struct effect *x)
 static const char *why_guard_ended(const struct service *s)
 {
     uint64_t all = (uint64_t)s->n_served + s->n_failed;
-    if (s->policy.protect_threshold == 0) {
+    if (s->policy.protect_threshold == 0)
         return "switched off";
-    }
     return (uint64_t)s->n_served * 100 >= all * s->policy.protect_threshold ? "no longer below protect_threshold"
                                                                             : "protect_time is over";
 }
 
 static void log_guard(enum change_kind kind, const struct service *s)
 {
-    log_event(LOG_LEVEL_WARN, change_kind_name(kind), "service", s->name, "registered",
-              LOG_NUM(s->n_registered), "passing", LOG_NUM(s->n_served), "failed", LOG_NUM(s->n_failed), "why",
-              kind == CHANGE_GUARD_BEGAN ? "below protect_threshold: the failed ones are served, too" : why_guard_ended(s), NULL);
+    log_event(LOG_LEVEL_WARN, change_kind_name(kind), "service", s->name, "registered", LOG_NUM(s->n_registered),
+              "passing", LOG_NUM(s->n_served), "failed", LOG_NUM(s->n_failed), "why",
+              kind == CHANGE_GUARD_BEGAN ? "below protect_threshold: the failed ones are served, too"
+                                         : why_guard_ended(s),
+              NULL);
 }
 
 void journal_change(void *arg, const struct effect *x)
 {
-    if (log_get_level() < LOG_LEVEL_INFO && x->u.change.instance != NULL) {
+    if (log_get_level() < LOG_LEVEL_INFO && x->u.change.instance != NULL)
         return;
-    }
     const struct description *d = x->u.change.new_desc != NULL ? x->u.change.new_desc : x->u.change.old_desc;
     const char *service = x->u.change.service->name, *kind = change_kind_name(x->u.change.kind);
     char text[ADDRESS_TEXT_MAX], reason[NOTICE_WHY_MAX];

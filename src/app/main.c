@@ -37,31 +37,25 @@ static int run(const struct options *o, struct inputs *in)
         return complain(&e);
     }
     int rc = server_start(&s, &o->source, in, o->replaces, &e);
-    if (rc == 0 && server_join(&s)) {
+    if (rc == 0 && server_join(&s))
         rc = server_take_over(&s, &e);
-    }
     if (rc == 0 && s.end == SERVER_GOES_ON) {
         server_tell_ready(&s, o->ready_fd);
-        if (background_fd >= 0) {
+        if (background_fd >= 0)
             background_ready(background_fd);
-        }
         server_run(&s);
     }
-    if (rc == 0) {
+    if (rc == 0)
         server_leave(&s);
-    } else {
+    else
         log_event(LOG_LEVEL_ERROR, "start_failed", "why", e.text, NULL);
-    }
     server_stop(&s);
-    if (FREES_AT_EXIT) {
+    if (FREES_AT_EXIT)
         server_free(&s); /* seconds at a million instances, for what the kernel takes back at once */
-    }
-    if (rc == 0) {
+    if (rc == 0)
         log_event(LOG_LEVEL_INFO, "stopped", NULL);
-    }
-    if (s.end == SERVER_IS_SUPERSEDED) {
+    if (s.end == SERVER_IS_SUPERSEDED)
         return EXIT_SUPERSEDED; /* to start again would take the place back, and so on */
-    }
     return rc == 0 && s.end != SERVER_HAS_FAILED ? EXIT_SUCCESS : EXIT_FAILURE;
 }
 
@@ -70,19 +64,16 @@ static int test_or_run(struct options *o)
     struct inputs *in;
     struct err e;
     bool is_test = o->action == OPTIONS_TEST;
-    if (!o->is_file_given && !o->source.is_dev && access(ROLLCALL_CONFIG, F_OK) == 0) {
+    if (!o->is_file_given && !o->source.is_dev && access(ROLLCALL_CONFIG, F_OK) == 0)
         o->source.path = ROLLCALL_CONFIG;
-    }
     int rc = inputs_load(&o->source, &in, &e);
     if (rc == 0 && !is_test) {
-        if (strcmp(in->config->server.log, "syslog") == 0) {
+        if (strcmp(in->config->server.log, "syslog") == 0)
             log_open_syslog("rollcalld");
-        }
         log_set_level(in->config->server.log_level);
     }
-    if (rc != 0) {
+    if (rc != 0)
         return complain(&e);
-    }
     if (is_test && services_check(in, print_wrong) != 0) {
         inputs_free(in);
         return EXIT_FAILURE;

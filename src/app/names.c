@@ -16,16 +16,14 @@ static int reserve(struct names *n, const char *name)
     if (n->n_reserved == n->cap_reserved) {
         size_t cap = n->cap_reserved == 0 ? 16 : n->cap_reserved * 2;
         char **grown = reallocarray(n->reserved, cap, sizeof(*grown));
-        if (grown == NULL) {
+        if (grown == NULL)
             return ERR_NOMEM;
-        }
         n->reserved = grown;
         n->cap_reserved = cap;
     }
     char *copy = strdup(name);
-    if (copy == NULL) {
+    if (copy == NULL)
         return ERR_NOMEM;
-    }
     n->reserved[n->n_reserved++] = copy;
     return 0;
 }
@@ -46,9 +44,8 @@ static int reserve_zone(struct names *n, const struct zone *z)
     char text[DNS_NAME_TEXT_MAX];
     for (size_t i = 0; i < z->n; i++) {
         relative_text(&z->rrsets[i].owner, &z->apex, text);
-        if (text[0] != '\0' && reserve(n, text) != 0) {
+        if (text[0] != '\0' && reserve(n, text) != 0)
             return ERR_NOMEM;
-        }
     }
     return 0;
 }
@@ -59,16 +56,13 @@ static int load_domain(const struct config *c, size_t i, struct names *n, struct
     dns_name_fold_exact(&apex);
     if (c->dns.zone_files[i] != NULL) {
         int rc = zone_load(c->dns.zone_files[i], &apex, c->dns.policy.ttl_s, &n->zones[i], e);
-        if (rc != 0) {
+        if (rc != 0)
             return rc;
-        }
-        if (reserve_zone(n, n->zones[i]) != 0) {
+        if (reserve_zone(n, n->zones[i]) != 0)
             return no_memory(e);
-        }
     }
-    if ((n->zones[i] == NULL || zone_find(n->zones[i], &apex, DNS_NS) == NULL) && reserve(n, "ns") != 0) {
+    if ((n->zones[i] == NULL || zone_find(n->zones[i], &apex, DNS_NS) == NULL) && reserve(n, "ns") != 0)
         return no_memory(e);
-    }
     n->domains[i] = (struct publish_domain){.apex = apex, .zone = n->zones[i]};
     n->n_domains++;
     return 0;
@@ -78,9 +72,8 @@ static int load_domain(const struct config *c, size_t i, struct names *n, struct
 static size_t domain_with(const struct config *c, const struct dns_name *cluster, const struct names *n)
 {
     size_t i = 0;
-    while (i + 1 < c->dns.n_domains && !dns_name_is_under(cluster, &n->domains[i].apex)) {
+    while (i + 1 < c->dns.n_domains && !dns_name_is_under(cluster, &n->domains[i].apex))
         i++;
-    }
     return i;
 }
 
@@ -100,15 +93,13 @@ static int load_cluster(const struct config *c, const struct dns_name *cluster, 
     const struct zone *z = n->zones[i];
     struct dns_name ns = {.len = (uint8_t)(3 + apex->len), .wire = "\2ns"};
     memcpy(ns.wire + 3, apex->wire, apex->len);
-    if (dns_name_is_equal(&ns, cluster) && (z == NULL || zone_find(z, apex, DNS_NS) == NULL)) {
+    if (dns_name_is_equal(&ns, cluster) && (z == NULL || zone_find(z, apex, DNS_NS) == NULL))
         return refuse_cluster(cluster, &ns, NULL, e);
-    }
     for (size_t k = 0; z != NULL && k < z->n; k++) {
         struct dns_name owner = z->rrsets[k].owner;
         dns_name_fold_exact(&owner);
-        if (dns_name_is_under(&owner, cluster)) {
+        if (dns_name_is_under(&owner, cluster))
             return refuse_cluster(cluster, &owner, c->dns.zone_files[i], e);
-        }
     }
     n->clusters[n->n_clusters++] = *cluster;
     return 0;
@@ -118,11 +109,9 @@ static int load_clusters(const struct config *c, struct names *n, struct err *e)
 {
     n->clusters = calloc(c->n_forward_domains + 1, sizeof(*n->clusters));
     int rc = n->clusters != NULL ? 0 : no_memory(e);
-    for (size_t i = 0; i < c->n_forward_domains && rc == 0; i++) {
-        if (c->forward_domains[i].is_cluster) {
+    for (size_t i = 0; i < c->n_forward_domains && rc == 0; i++)
+        if (c->forward_domains[i].is_cluster)
             rc = load_cluster(c, &c->forward_domains[i].domain, n, e);
-        }
-    }
     for (size_t i = 0; i < n->n_clusters && rc == 0; i++) {
         char part[DNS_NAME_TEXT_MAX];
         relative_text(&n->clusters[i], &n->domains[domain_with(c, &n->clusters[i], n)].apex, part);
@@ -143,23 +132,19 @@ int names_load(const struct config *c, struct names *out, struct err *e)
     }
     int rc = zone_check_between((const struct zone *const *)out->zones, (const char *const *)c->dns.zone_files,
                                 c->dns.n_domains, e);
-    if (rc == 0) {
+    if (rc == 0)
         rc = load_clusters(c, out, e);
-    }
-    if (rc != 0) {
+    if (rc != 0)
         names_fini(out);
-    }
     return rc;
 }
 
 void names_fini(struct names *n)
 {
-    for (size_t i = 0; i < CONFIG_LIST_MAX; i++) {
+    for (size_t i = 0; i < CONFIG_LIST_MAX; i++)
         zone_free(n->zones[i]);
-    }
-    for (size_t i = 0; i < n->n_reserved; i++) {
+    for (size_t i = 0; i < n->n_reserved; i++)
         free(n->reserved[i]);
-    }
     free(n->reserved);
     free(n->clusters);
     memset(n, 0, sizeof(*n));

@@ -13,7 +13,7 @@ struct names {
     struct zone *zones[CONFIG_LIST_MAX]; /* owned; NULL: no file */
     struct dns_name *clusters;           /* owned: parts of the domains that other clusters have */
     size_t n_clusters;
-    char **reserved;                     /* owned: "ns", "id.web": as registry_reserve wants them */
+    char **reserved; /* owned: "ns", "id.web": as registry_reserve wants them */
     size_t n_reserved, cap_reserved;
 };
 

@@ -33,11 +33,10 @@
 
 static void on_log(void *arg, int level, const char *event, const char *what, const char *why)
 {
-    if (why != NULL && why[0] != '\0') {
+    if (why != NULL && why[0] != '\0')
         log_event((enum log_level)level, event, "what", what, "why", why, NULL);
-    } else {
+    else
         log_event((enum log_level)level, event, "what", what, NULL);
-    }
 }
 
 static bool knows_token(void *arg, const char *token)
@@ -56,11 +55,10 @@ static void set_names(struct node *n, const struct node_parts *parts)
 {
     const char *given = parts->inputs->config->etcd.node;
     snprintf(n->address, sizeof(n->address), "%s", parts->address);
-    if (given != NULL) {
+    if (given != NULL)
         snprintf(n->name, sizeof(n->name), "%s", given);
-    } else if (gethostname(n->name, sizeof(n->name) - 1) != 0) {
+    else if (gethostname(n->name, sizeof(n->name) - 1) != 0)
         n->name[0] = '\0'; /* which the cluster refuses */
-    }
 }
 
 static int make_cluster(struct node *n, const struct node_parts *parts, struct err *e)
@@ -77,17 +75,21 @@ static int make_cluster(struct node *n, const struct node_parts *parts, struct e
         .uneven = UNEVEN,
         .seed = parts->seed,
     };
-    const struct cluster_parts with = {
-        .etcd = n->etcd, .peers = n->peers, .wake = turn_wake, .wake_arg = parts->turn, .log = on_log, .kept = parts->kept, .kept_arg = parts->kept_arg};
+    const struct cluster_parts with = {.etcd = n->etcd,
+                                       .peers = n->peers,
+                                       .wake = turn_wake,
+                                       .wake_arg = parts->turn,
+                                       .log = on_log,
+                                       .kept = parts->kept,
+                                       .kept_arg = parts->kept_arg};
     return cluster_new(&o, &with, &n->cluster, e);
 }
 
 int node_new(const struct node_parts *parts, struct node **out, struct err *e)
 {
     struct node *n = calloc(1, sizeof(*n));
-    if (n == NULL) {
+    if (n == NULL)
         return ERR_NOMEM;
-    }
     n->view = VIEW_NONE;
     n->time = turn_time(parts->turn);
     n->config = parts->inputs->config;
@@ -96,12 +98,10 @@ int node_new(const struct node_parts *parts, struct node **out, struct err *e)
     const struct peers_options peers = {
         .loop = parts->loop, .time = n->time, .node = n->name, .knows_token = knows_token, .arg = n};
     int rc = etcd_open(parts->loop, parts->inputs, parts->seed ^ 1, &n->etcd, e);
-    if (rc == 0) {
+    if (rc == 0)
         rc = peers_new(&peers, &n->peers);
-    }
-    if (rc == 0) {
+    if (rc == 0)
         rc = make_cluster(n, parts, e);
-    }
     if (rc != 0) {
         node_free(n);
         return rc;
@@ -138,9 +138,8 @@ const struct command_cluster *node_hooks(const struct node *n)
 static void tell_waiting(struct node *n)
 {
     struct cluster_status now;
-    if (n->time->mono_ms < n->tell_ms) {
+    if (n->time->mono_ms < n->tell_ms)
         return;
-    }
     if (n->tell_ms != 0) { /* not at once: most starts take no time */
         cluster_status(n->cluster, &now);
         log_event(LOG_LEVEL_WARN, "waiting", "for", "the registry in etcd", "why",
@@ -169,9 +168,8 @@ static void tell_age(struct node *n)
  * to do. */
 static bool may_be_ready(struct node *n, bool is_stale)
 {
-    if (n->copied_ms == 0) {
+    if (n->copied_ms == 0)
         n->copied_ms = n->time->mono_ms;
-    }
     return !is_stale || n->time->mono_ms - n->copied_ms >= n->config->etcd.freshness_ms;
 }
 

@@ -50,9 +50,8 @@ static void info_counts(const struct node *n, const struct cluster_status *now, 
         {"cluster_repaired", now->repaired},
     };
     struct peers_counts peers;
-    for (size_t i = 0; i < sizeof(counts) / sizeof(counts[0]); i++) {
+    for (size_t i = 0; i < sizeof(counts) / sizeof(counts[0]); i++)
         command_info_line(out, counts[i].name, "%" PRIu64, counts[i].value);
-    }
     peers_counts(n->peers, &peers);
     command_info_line(out, "nodes_connected", "%" PRIu64, peers.connected);
     command_info_line(out, "nodes_asked", "%" PRIu64, peers.asked);
@@ -69,9 +68,8 @@ void node_info(void *arg, struct buf *out)
     command_info_line(out, "ready", "%d", n->is_ready);
     command_info_line(out, "fresh", "%d", now.is_fresh);
     command_info_line(out, "stale", "%d", now.is_stale);
-    if (now.age_ms != UINT64_MAX) {
+    if (now.age_ms != UINT64_MAX)
         command_info_line(out, "age_ms", "%" PRIu64, now.age_ms);
-    }
     command_info_line(out, "etcd_revision", "%" PRId64, now.etcd_revision);
     command_info_line(out, "lag", "%" PRId64, now.lag);
     command_info_line(out, "etcd_failing", "%s", now.failing);

@@ -10,8 +10,8 @@
 #define NODE_NAME_MAX 256 /* a host's name with its NUL */
 
 struct speaker {
-    bool is_found, is_asking; /* found: it is this node */
-    uint64_t ask_ms;          /* mono_ms: not before */
+    bool is_found, is_asking;      /* found: it is this node */
+    uint64_t ask_ms;               /* mono_ms: not before */
     char after[NODE_NAME_MAX + 1]; /* who stands there in the line, and before, cannot be reached */
 };
 

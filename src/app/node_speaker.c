@@ -1,8 +1,8 @@
-/* Who tells people that etcd is lost: every node notices that, and nobody leads. It is the one that has led last or, if that cannot be reached,
- * the first by name that can.
+/* Who tells people that etcd is lost: every node notices that, and nobody leads. It is the one that has led last or, if
+ * that cannot be reached, the first by name that can.
  *
- * Each node asks those before it in that line, one after the other, until one answers. That one tells, and is asked again
- * later.
+ * Each node asks those before it in that line, one after the other, until one answers. That one tells, and is asked
+ * again later.
  *
  * What can go wrong: nodes that cannot reach each other each tell it. */
 #include "config.h" /* _GNU_SOURCE */
@@ -53,14 +53,14 @@ bool node_speaks(struct node *n)
 {
     struct speaker *s = &n->speaker;
     struct cluster_node x = {.name = NULL};
-    if (s->is_found || s->is_asking || n->time->mono_ms < s->ask_ms) {
+    if (s->is_found || s->is_asking || n->time->mono_ms < s->ask_ms)
         return s->is_found;
-    }
     if (!next_in_line(n, &x) || x.is_self) {
         s->is_found = true;
         return true;
     }
-    const struct peer_address to = {.node = x.name, .address = x.address, .token = cluster_token_of(n->cluster, x.name)};
+    const struct peer_address to = {
+        .node = x.name, .address = x.address, .token = cluster_token_of(n->cluster, x.name)};
     const struct peer_question q = {.service = "", .id = "", .status = CHECK_NONE}; /* who refuses that is there */
     s->is_asking = true;
     n->peers->vtable->ask(n->peers, &to, &q, ANSWER_MS, answered, n);

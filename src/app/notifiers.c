@@ -1,7 +1,7 @@
 /* The notifiers of the configuration.
  *
- * What can go wrong: a reload comes while a message is on its way. It goes on, if its section still leads to the same place: nobody is
- * told twice. */
+ * What can go wrong: a reload comes while a message is on its way. It goes on, if its section still leads to the same
+ * place: nobody is told twice. */
 #include "config.h" /* _GNU_SOURCE */
 
 #include "app/notifiers.h"
@@ -14,18 +14,16 @@
 
 struct notifiers {
     struct notifiers_parts parts;
-    struct tls *system; /* owned; NULL: nobody has needed it yet */
+    struct tls *system;    /* owned; NULL: nobody has needed it yet */
     struct notifier **all; /* owned, `n`; NULL: it has moved */
     size_t n;
 };
 
 static struct notifier **find(const struct notifiers *n, const char *name)
 {
-    for (size_t i = 0; i < n->n; i++) {
-        if (n->all[i] != NULL && strcmp(notifier_config(n->all[i])->name, name) == 0) {
+    for (size_t i = 0; i < n->n; i++)
+        if (n->all[i] != NULL && strcmp(notifier_config(n->all[i])->name, name) == 0)
             return &n->all[i];
-        }
-    }
     return NULL;
 }
 
@@ -68,14 +66,17 @@ static void write_error(struct resp_writer *w, const void *arg)
 void notifiers_test(struct notifiers *n, const char *name, struct control *control, uint64_t request)
 {
     struct notifier **to = find(n, name);
-    const struct notify_message m = {
-        .id = server_random(), .notifier = name, .sender = n->parts.sender, .wall_us = clock_wall_us(), .is_test = true};
+    const struct notify_message m = {.id = server_random(),
+                                     .notifier = name,
+                                     .sender = n->parts.sender,
+                                     .wall_us = clock_wall_us(),
+                                     .is_test = true};
     struct err e;
     struct test *t = malloc(sizeof(*t));
-    int rc = to == NULL                   ? err_set(&e, ERR_BADARG, "there is no section [notify %.63s]", name)
+    int rc = to == NULL                 ? err_set(&e, ERR_BADARG, "there is no section [notify %.63s]", name)
              : notifier_is_testing(*to) ? err_set(&e, ERR_LIMIT, "a sample for %s is on its way already", name)
-             : t == NULL                  ? err_set(&e, ERR_NOMEM, "%s", err_meaning(ERR_NOMEM))
-                                          : 0;
+             : t == NULL                ? err_set(&e, ERR_NOMEM, "%s", err_meaning(ERR_NOMEM))
+                                        : 0;
     if (rc != 0) {
         control_answer(control, request, write_error, &e);
         free(t);
@@ -89,9 +90,8 @@ void notifiers_test(struct notifiers *n, const char *name, struct control *contr
 
 static void free_all(struct notifier **all, size_t n)
 {
-    for (size_t i = 0; i < n; i++) {
+    for (size_t i = 0; i < n; i++)
         notifier_free(all[i]);
-    }
     free(all);
 }
 
@@ -107,9 +107,8 @@ int notifiers_configure(struct notifiers *n, const struct config *c, struct err 
     int rc = next != NULL ? 0 : err_set(e, ERR_NOMEM, "%s", err_meaning(ERR_NOMEM));
     for (size_t i = 0; rc == 0 && i < c->n_notify; i++) {
         old = find(n, c->notify[i].name);
-        if (old == NULL || !notifier_is_same(&c->notify[i], notifier_config(*old))) {
+        if (old == NULL || !notifier_is_same(&c->notify[i], notifier_config(*old)))
             rc = make(n, &c->notify[i], &next[i], e);
-        }
     }
     if (rc != 0) {
         free_all(next, next != NULL ? c->n_notify : 0);
@@ -132,9 +131,8 @@ int notifiers_configure(struct notifiers *n, const struct config *c, struct err 
 int notifiers_new(const struct notifiers_parts *p, struct notifiers **out)
 {
     struct notifiers *n = calloc(1, sizeof(*n));
-    if (n == NULL) {
+    if (n == NULL)
         return ERR_NOMEM;
-    }
     n->parts = *p;
     *out = n;
     return 0;
@@ -142,9 +140,8 @@ int notifiers_new(const struct notifiers_parts *p, struct notifiers **out)
 
 void notifiers_free(struct notifiers *n)
 {
-    if (n == NULL) {
+    if (n == NULL)
         return;
-    }
     free_all(n->all, n->n);
     tls_free(n->system);
     free(n);

@@ -9,7 +9,7 @@ struct notifiers;
 
 struct notifiers_parts { /* borrowed */
     struct ev_loop *loop;
-    const char *sender; /* node or host */
+    const char *sender;     /* node or host */
     notifier_done_fn *sent; /* once for each message of notifiers_send */
     void *arg;
 };
@@ -18,8 +18,8 @@ struct notifiers_parts { /* borrowed */
 int notifiers_new(const struct notifiers_parts *p, struct notifiers **out) MUST_CHECK;
 /* What is on its way fails, and `sent` hears of it. NULL is allowed. */
 void notifiers_free(struct notifiers *n);
-/* The sections that hold from now on; `c` outlives them. What is on its way to one that is new or gone fails, as above; who stays where it
- * was goes on. On an error nothing has changed.
+/* The sections that hold from now on; `c` outlives them. What is on its way to one that is new or gone fails, as above;
+ * who stays where it was goes on. On an error nothing has changed.
  * ERR_NOMEM, ERR_BADARG. */
 int notifiers_configure(struct notifiers *n, const struct config *c, struct err *e) MUST_CHECK;
 /* One at a time for each. */

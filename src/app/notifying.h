@@ -1,5 +1,5 @@
-/* The server tells somebody what fails: what it knows goes into engine/notices.h, engine/notify.h decides who is told when, app/notifiers.h
- * brings it there, and the store keeps what must outlive the process.
+/* The server tells somebody what fails: what it knows goes into engine/notices.h, engine/notify.h decides who is told
+ * when, app/notifiers.h brings it there, and the store keeps what must outlive the process.
  *
  *     changes of the core ───────────┐
  *     store, etcd, nodes, ───► notices ──► notify ──► notifiers
@@ -22,8 +22,8 @@ struct notifying {
     struct history history;
     struct troubles troubles;
     bool has_begun, is_leader;
-    uint64_t history_ms;    /* when there is more to keep */
-    uint64_t seen;          /* number of the newest notice that who follows them was woken for */
+    uint64_t history_ms; /* when there is more to keep */
+    uint64_t seen;       /* number of the newest notice that who follows them was woken for */
 };
 
 /* After registry and store, before any change. ERR_NOMEM. */

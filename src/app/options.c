@@ -38,8 +38,9 @@ static const struct row rows[ROWS] = {
     [ROW_CONFIG] = {"config", 'c', "FILE", NULL,
                     "read this configuration (default: " ROLLCALL_CONFIG ", if it is there)"},
     [ROW_TEST] = {"test", 't', NULL, NULL, "check the configuration and all files that it names, then exit"},
-    [ROW_DEV] = {"dev", 0, NULL, NULL,
-                 "try it: in memory, on loopback, DNS 127.0.0.1:5300, protocol 127.0.0.1:5380, HTTP 127.0.0.1:8500, verbose"},
+    [ROW_DEV] =
+        {"dev", 0, NULL, NULL,
+         "try it: in memory, on loopback, DNS 127.0.0.1:5300, protocol 127.0.0.1:5380, HTTP 127.0.0.1:8500, verbose"},
     [ROW_DNS] = {"dns", 0, "ADDRESS:PORT", "dns.listen", "answer DNS there; several with commas"},
     [ROW_REGISTRY] = {"registry", 0, "ADDRESS:PORT", "registry.listen", "speak the rollcall protocol there"},
     [ROW_HTTP] = {"http", 0, "ADDRESS:PORT", "http.listen", "speak HTTP there"},
@@ -62,9 +63,8 @@ void options_help(FILE *to)
                 "DNS.\n\n");
     for (size_t i = 0; i < ROWS; i++) {
         char left[48], letter[5] = "    ";
-        if (rows[i].letter != 0) {
+        if (rows[i].letter != 0)
             snprintf(letter, sizeof(letter), "-%c, ", rows[i].letter);
-        }
         snprintf(left, sizeof(left), "%s--%s%s%s", letter, rows[i].name, rows[i].arg != NULL ? " " : "",
                  rows[i].arg != NULL ? rows[i].arg : "");
         fprintf(to, "  %-31s %s\n", left, rows[i].help);
@@ -77,16 +77,13 @@ static int add_override(struct options *o, const char *key, size_t key_len, cons
 {
     size_t n = o->source.n_overrides;
     const char *dot = memrchr(key, '.', key_len);
-    if (dot == NULL || dot == key || dot + 1 == key + key_len) {
+    if (dot == NULL || dot == key || dot + 1 == key + key_len)
         return err_set(e, ERR_BADARG, "-o \"%s\": must be SECTION.KEY=VALUE, as in -o dns.ttl=10s", key);
-    }
-    if (n == OPTIONS_OVERRIDES_MAX) {
+    if (n == OPTIONS_OVERRIDES_MAX)
         return err_set(e, ERR_BADARG, "more than %d options; use a file", OPTIONS_OVERRIDES_MAX);
-    }
     char *text = strndup(key, key_len);
-    if (text == NULL) {
+    if (text == NULL)
         return err_set(e, ERR_NOMEM, "%s", err_meaning(ERR_NOMEM));
-    }
     text[dot - key] = '\0';
     o->texts[n] = text;
     o->overrides[n] = (struct config_override){.section = text, .key = text + (dot - key) + 1, .value = value};
@@ -99,9 +96,8 @@ static int set_ready_fd(struct options *o, const char *text, struct err *e)
     char *end;
     errno = 0;
     long fd = strtol(text, &end, 10);
-    if (errno != 0 || *end != '\0' || end == text || fd < 1 || fd > INT_MAX) {
+    if (errno != 0 || *end != '\0' || end == text || fd < 1 || fd > INT_MAX)
         return err_set(e, ERR_BADARG, "--ready-fd \"%s\": must be the number of an open descriptor", text);
-    }
     o->ready_fd = (int)fd;
     return 0;
 }
@@ -122,9 +118,8 @@ static int take(struct options *o, size_t row, const char *arg, struct err *e)
         return 0;
     case ROW_OPTION:
         eq = strchr(arg, '=');
-        if (eq == NULL) {
+        if (eq == NULL)
             return err_set(e, ERR_BADARG, "-o \"%s\": must be SECTION.KEY=VALUE, as in -o dns.ttl=10s", arg);
-        }
         return add_override(o, arg, (size_t)(eq - arg), eq + 1, e);
     case ROW_REPLACE:
         o->replaces = true;
@@ -148,11 +143,9 @@ static int take(struct options *o, size_t row, const char *arg, struct err *e)
 /* The row of what getopt_long returned; ROWS: none. */
 static size_t row_of(int value)
 {
-    for (size_t i = 0; i < ROWS; i++) {
-        if (value == LETTERLESS + (int)i || (rows[i].letter != 0 && value == rows[i].letter)) {
+    for (size_t i = 0; i < ROWS; i++)
+        if (value == LETTERLESS + (int)i || (rows[i].letter != 0 && value == rows[i].letter))
             return i;
-        }
-    }
     return ROWS;
 }
 
@@ -169,9 +162,8 @@ int options_parse(int argc, char **argv, struct options *out, struct err *e)
         };
         if (rows[i].letter != 0) {
             shorts[n++] = rows[i].letter;
-            if (rows[i].arg != NULL) {
+            if (rows[i].arg != NULL)
                 shorts[n++] = ':';
-            }
         }
     }
     shorts[n] = '\0';
@@ -186,19 +178,16 @@ int options_parse(int argc, char **argv, struct options *out, struct err *e)
                            value == ':' ? "needs a value" : "no such option; --help lists them");
         }
         int rc = take(out, row, optarg, e);
-        if (rc != 0) {
+        if (rc != 0)
             return rc;
-        }
     }
-    if (optind < argc) {
+    if (optind < argc)
         return err_set(e, ERR_BADARG, "unexpected \"%s\"; --help lists the options", argv[optind]);
-    }
     return 0;
 }
 
 void options_fini(struct options *o)
 {
-    for (size_t i = 0; i < o->source.n_overrides; i++) {
+    for (size_t i = 0; i < o->source.n_overrides; i++)
         free(o->texts[i]);
-    }
 }

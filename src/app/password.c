@@ -15,9 +15,8 @@ int password_load(const char *path, char **out, struct err *e)
     char *text;
     size_t len;
     int rc = secret_load(path, "password_file", PASSWORD_FILE_MAX, true, &text, &len, e);
-    if (rc != 0) {
+    if (rc != 0)
         return rc;
-    }
     len = strcspn(text, "\r\n");
     if (len == 0 || len > PASSWORD_MAX) {
         secret_free(text);

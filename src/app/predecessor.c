@@ -22,9 +22,8 @@
 static int hear(struct predecessor *p, struct handover_message *m, struct err *e)
 {
     int rc = handover_receive(p->fd, m);
-    if (rc != 0) {
+    if (rc != 0)
         return err_set(e, rc, "the running server %s", rc == ERR_MORE ? "does not answer" : "has ended meanwhile");
-    }
     return strncmp(m->text, "no ", 3) == 0 ? err_set(e, ERR_UNAVAILABLE, "%s", m->text + 3) : 0;
 }
 
@@ -32,9 +31,8 @@ static int hear(struct predecessor *p, struct handover_message *m, struct err *e
 static int check_format(const char *text, struct err *e)
 {
     int format = 0, at = 0;
-    if (sscanf(text, "rollcalld %d %n", &format, &at) != 1 || at == 0) {
+    if (sscanf(text, "rollcalld %d %n", &format, &at) != 1 || at == 0)
         return err_set(e, ERR_FORMAT, "what answers there is no rollcalld");
-    }
     return format == HANDOVER_FORMAT
                ? 0
                : err_set(e, ERR_FORMAT,
@@ -47,13 +45,11 @@ static int check_format(const char *text, struct err *e)
 static int take_sockets(const struct handover_message *m, const char *owners, struct given *given)
 {
     int rc = strlen(owners) == m->n_fds ? 0 : ERR_FORMAT;
-    for (size_t i = 0; i < m->n_fds; i++) {
-        if (rc == 0) {
+    for (size_t i = 0; i < m->n_fds; i++)
+        if (rc == 0)
             rc = given_add(given, m->fds[i], owners[i] == 'l' ? SOCKET_IS_LENT : SOCKET_IS_INHERITED);
-        } else {
+        else
             close(m->fds[i]);
-        }
-    }
     return rc;
 }
 
@@ -66,9 +62,8 @@ static int find(struct predecessor *p, const struct config *c, struct given *giv
                        "--replace needs an address in [dns] listen, by which the running server is found");
     }
     int rc = handover_connect(&c->dns.listen[0], privileges_user(c->server.user), &p->fd, e);
-    if (rc == 0 && (rc = hear(p, &m, e)) == 0) {
+    if (rc == 0 && (rc = hear(p, &m, e)) == 0)
         rc = check_format(m.text, e);
-    }
     while (rc == 0 && (rc = hear(p, &m, e)) == 0) {
         if (strncmp(m.text, "store ", 6) == 0) {
             snprintf(p->store, sizeof(p->store), "%.*s", (int)sizeof(p->store) - 1, m.text + 6);
@@ -79,9 +74,8 @@ static int find(struct predecessor *p, const struct config *c, struct given *giv
             continue;
         }
         rc = strncmp(m.text, "sockets ", 8) == 0 ? take_sockets(&m, m.text + 8, given) : ERR_FORMAT;
-        if (rc != 0) {
+        if (rc != 0)
             err_set(e, rc, "cannot take the sockets of the running server: %s", err_meaning(rc));
-        }
     }
     return rc;
 }
@@ -100,12 +94,10 @@ int predecessor_take_registry(struct server *s, struct err *e)
     }
     int rc = handover_say(p->fd, "give");
     rc = rc == 0 ? hear(p, &m, e) : err_set(e, rc, "the running server has ended meanwhile");
-    if (rc != 0) {
+    if (rc != 0)
         return rc;
-    }
-    if (sscanf(m.text, "given %" SCNu64 " %" SCNu64 " %n", &p->registry_id, &p->revision, &at) != 2 || at == 0) {
+    if (sscanf(m.text, "given %" SCNu64 " %" SCNu64 " %n", &p->registry_id, &p->revision, &at) != 2 || at == 0)
         return err_set(e, ERR_FORMAT, "cannot understand the running server: %s", m.text);
-    }
     bool has_memory = m.n_fds == 2;
     p->hosts = has_memory ? m.fds[0] : -1;
     p->leases = has_memory ? m.fds[1] : -1;
@@ -135,12 +127,10 @@ int server_open_sockets(struct server *s, bool replaces, struct err *e)
 {
     struct given given = {.n = 0};
     int rc = given_by_manager(&given);
-    if (rc == 0 && replaces) {
+    if (rc == 0 && replaces)
         rc = find(&s->predecessor, s->inputs->config, &given, e);
-    }
-    if (rc == 0) {
+    if (rc == 0)
         rc = sockets_open(s->inputs->config, s->n_workers, &given, &s->sockets, e);
-    }
     given_close(&given);
     return rc;
 }
@@ -149,9 +139,8 @@ void server_pause(struct server *s, bool is_paused)
 {
     turn_hold(s->turn, is_paused);
     control_pause(s->control, is_paused);
-    if (s->httpd != NULL) {
+    if (s->httpd != NULL)
         httpd_pause(s->httpd, is_paused);
-    }
 }
 
 int server_take_over(struct server *s, struct err *e)
@@ -159,9 +148,8 @@ int server_take_over(struct server *s, struct err *e)
     if (s->predecessor.fd >= 0) {
         server_hosts_take(s, s->predecessor.hosts);
         int rc = server_start_workers(s, e);
-        if (rc != 0) {
+        if (rc != 0)
             return rc;
-        }
         relieve(&s->predecessor);
         sockets_own(&s->sockets);
         server_pause(s, false);

@@ -10,18 +10,16 @@
 static bool may_warn(const struct server *s, uint64_t *warned_ms)
 {
     uint64_t now_ms = turn_time(s->turn)->mono_ms;
-    if (*warned_ms != 0 && now_ms - *warned_ms < PROBE_WARN_MS) {
+    if (*warned_ms != 0 && now_ms - *warned_ms < PROBE_WARN_MS)
         return false;
-    }
     *warned_ms = now_ms;
     return true;
 }
 
 static void warn_of_probe(struct server *s, const char *why)
 {
-    if (!may_warn(s, &s->probe_warned_ms)) {
+    if (!may_warn(s, &s->probe_warned_ms))
         return;
-    }
     struct health_counts n;
     health_counts(s->health, &n);
     log_event(LOG_LEVEL_WARN, "probe_not_made", "why", why, "so_far", LOG_NUM((long long)n.failed + 1), NULL);
@@ -30,12 +28,10 @@ static void warn_of_probe(struct server *s, const char *why)
 void server_probe_done(void *arg, uint64_t probe, enum check_status status, const char *output)
 {
     struct server *s = arg;
-    if (status == CHECK_NONE) {
+    if (status == CHECK_NONE)
         warn_of_probe(s, output);
-    }
-    if (s->successor.stage >= SUCCESSOR_WAITS) {
+    if (s->successor.stage >= SUCCESSOR_WAITS)
         status = CHECK_NONE; /* it would change the registry, which is about to go, or has gone */
-    }
     core_probe_done(s->core, probe, status, output, turn_time(s->turn));
 }
 
@@ -63,7 +59,6 @@ void server_probe(void *arg, const struct probe_job *job)
     struct server *s = arg;
     struct err e;
     warn_of_load(s, job);
-    if (prober_start(s->prober, job, &e) != 0) {
+    if (prober_start(s->prober, job, &e) != 0)
         server_probe_done(s, job->probe, CHECK_NONE, e.text);
-    }
 }

@@ -23,26 +23,22 @@ struct ns_addresses {
 /* The same address with another port. */
 static bool is_listened_before(const struct sockets *s, size_t i)
 {
-    for (size_t k = 0; k < i; k++) {
+    for (size_t k = 0; k < i; k++)
         if (s->dns[k].is_v6 == s->dns[i].is_v6 &&
-            memcmp(s->dns[k].address, s->dns[i].address, s->dns[i].is_v6 ? 16 : 4) == 0) {
+            memcmp(s->dns[k].address, s->dns[i].address, s->dns[i].is_v6 ? 16 : 4) == 0)
             return true;
-        }
-    }
     return false;
 }
 
 static void ns_of_sockets(const struct sockets *s, struct ns_addresses *out)
 {
     for (size_t i = 0; i < s->n_dns; i++) {
-        if (listen_is_wildcard(&s->dns[i]) || is_listened_before(s, i)) {
+        if (listen_is_wildcard(&s->dns[i]) || is_listened_before(s, i))
             continue;
-        }
-        if (s->dns[i].is_v6) {
+        if (s->dns[i].is_v6)
             memcpy(out->v6[out->n_v6++], s->dns[i].address, 16);
-        } else {
+        else
             memcpy(out->v4[out->n_v4++], s->dns[i].address, 4);
-        }
     }
 }
 
@@ -54,11 +50,9 @@ static void warn_of_ns(const struct names *n)
         struct dns_name ns = d->apex;
         char text[DNS_NAME_TEXT_MAX];
         if (dns_name_prepend(&ns, "ns", 2) != 0 ||
-            (d->zone != NULL &&
-             (zone_find(d->zone, &d->apex, DNS_NS) != NULL || zone_find(d->zone, &ns, DNS_A) != NULL ||
-              zone_find(d->zone, &ns, DNS_AAAA) != NULL))) {
+            (d->zone != NULL && (zone_find(d->zone, &d->apex, DNS_NS) != NULL ||
+                                 zone_find(d->zone, &ns, DNS_A) != NULL || zone_find(d->zone, &ns, DNS_AAAA) != NULL)))
             continue;
-        }
         log_event(LOG_LEVEL_WARN, "ns_without_address", "name", dns_name_text(ns.wire, text), "why",
                   "only wildcards are listened on; set [dns] ns_address if other servers delegate to this one", NULL);
     }
@@ -67,9 +61,8 @@ static void warn_of_ns(const struct names *n)
 static bool has_failover(const struct config *c)
 {
     bool has_some = c->dns.policy.failover[0] != 0;
-    for (size_t i = 0; i < c->n_services; i++) {
+    for (size_t i = 0; i < c->n_services; i++)
         has_some |= c->services[i].policy.failover[0] != 0;
-    }
     return has_some;
 }
 
@@ -81,9 +74,8 @@ struct resolvers {
 static bool add_resolver(void *arg, const struct config_network *network)
 {
     struct resolvers *r = arg;
-    if (r->n == ACL_MAX) {
+    if (r->n == ACL_MAX)
         return false;
-    }
     r->networks[r->n++] = *network;
     return true;
 }
@@ -94,12 +86,10 @@ static int apply_names(struct server *s, const struct inputs *in)
     struct ns_addresses ns = {.n_v4 = c->dns.n_ns_v4, .n_v6 = c->dns.n_ns_v6};
     memcpy(ns.v4, c->dns.ns_v4, sizeof(ns.v4));
     memcpy(ns.v6, c->dns.ns_v6, sizeof(ns.v6));
-    if (ns.n_v4 + ns.n_v6 == 0) {
+    if (ns.n_v4 + ns.n_v6 == 0)
         ns_of_sockets(&s->sockets, &ns);
-    }
-    if (ns.n_v4 + ns.n_v6 == 0) {
+    if (ns.n_v4 + ns.n_v6 == 0)
         warn_of_ns(&in->names);
-    }
     char region[REGION_NAME_MAX + 1];
     struct resolvers resolvers = {.n = 0};
     forwarding_networks(&c->dns.client_subnet_from, add_resolver, &resolvers);
@@ -149,23 +139,19 @@ static int apply_registry(struct server *s, const struct inputs *in)
     struct registry_options options;
     server_registry_options(s, c, &options);
     struct service_section *sections = calloc(c->n_services + 1, sizeof(*sections));
-    if (sections == NULL) {
+    if (sections == NULL)
         return ERR_NOMEM;
-    }
-    for (size_t i = 0; i < c->n_services; i++) {
+    for (size_t i = 0; i < c->n_services; i++)
         sections[i] = (struct service_section){.name = c->services[i].name, .policy = c->services[i].policy};
-    }
     effects_init(&x);
-    int rc =
-        registry_configure(s->registry, &options, &c->dns.policy, sections, c->n_services, t->now_ms, &x);
+    int rc = registry_configure(s->registry, &options, &c->dns.policy, sections, c->n_services, t->now_ms, &x);
     if (rc == 0) {
         core_effects(s->core, &x, t);
         rc =
             registry_reserve(s->registry, (const char *const *)in->names.reserved, in->names.n_reserved, t->now_ms, &x);
     }
-    if (rc == 0) {
+    if (rc == 0)
         core_effects(s->core, &x, t);
-    }
     effects_fini(&x);
     free(sections);
     return rc;
@@ -177,9 +163,8 @@ void server_worker_options(struct server *s, const struct inputs *in, struct wor
     memset(out, 0, sizeof(*out));
     acl_init(&out->acl);
     out->acl.is_for_all = c->dns.n_allow == 0;
-    for (size_t i = 0; i < c->dns.n_allow; i++) {
+    for (size_t i = 0; i < c->dns.n_allow; i++)
         must(acl_add(&out->acl, &c->dns.allow[i])); /* the list is shorter */
-    }
     struct forward_options names;
     forwarding_options(&s->forwarding, c, &s->sockets, out, &names);
     out->forward.mark = s->mark;
@@ -200,9 +185,8 @@ static void configure_workers(struct server *s, const struct inputs *in)
 {
     struct worker_options o;
     server_worker_options(s, in, &o);
-    for (unsigned i = 0; i < s->n_workers; i++) {
+    for (unsigned i = 0; i < s->n_workers; i++)
         worker_configure(s->workers[i], &o);
-    }
 }
 
 void server_configure_workers(void *server)
@@ -220,9 +204,8 @@ static void apply_limits(struct server *s, const struct inputs *in)
         .line_max = c->registry.line_max,
         .output_max = c->registry.output_max,
     };
-    if (s->workers != NULL) {
+    if (s->workers != NULL)
         configure_workers(s, in);
-    }
     health_set_max_probes(s->health, c->health.max_probes);
     control_configure(s->control, &limits, &c->registry.options, in->password);
     if (s->httpd != NULL) {
@@ -237,24 +220,20 @@ int server_apply(struct server *s, const struct inputs *in, struct err *e)
 {
     if (s->runs_no_programs && server_runs_programs(in->config)) {
         return err_set(e, ERR_BADARG,
-                       "the first [script NAME], or [notify NAME] with a program, needs a restart: the sandbox of a server without "
-                       "them runs no program");
+                       "the first [script NAME], or [notify NAME] with a program, needs a restart: the sandbox of a "
+                       "server without them runs no program");
     }
     int rc = prober_set_scripts(s->prober, in->config->scripts, in->config->n_scripts, e);
-    if (rc == 0) {
+    if (rc == 0)
         rc = notifiers_configure(s->notifiers, in->config, e);
-    }
-    if (rc != 0) {
+    if (rc != 0)
         return rc;
-    }
     notifying_configure(s, in->config);
     rc = apply_registry(s, in);
-    if (rc == 0) {
+    if (rc == 0)
         rc = apply_names(s, in);
-    }
-    if (rc != 0) {
+    if (rc != 0)
         return err_set(e, rc, "%s", err_meaning(rc));
-    }
     apply_limits(s, in);
     return 0;
 }
@@ -263,23 +242,20 @@ int server_apply(struct server *s, const struct inputs *in, struct err *e)
 static bool has_same_regions(const struct config *a, const struct config *b)
 {
     bool is_same = a->n_regions == b->n_regions;
-    for (size_t i = 0; is_same && i < a->n_regions; i++) {
+    for (size_t i = 0; is_same && i < a->n_regions; i++)
         is_same = strcmp(a->regions[i].name, b->regions[i].name) == 0;
-    }
     return is_same;
 }
 
 static int read_and_apply(struct server *s, struct err *e)
 {
     struct inputs *next;
-    if (publish_behind_since_ms(s->publisher) != 0) { /* a whole world more that could not be freed */
+    if (publish_behind_since_ms(s->publisher) != 0) /* a whole world more that could not be freed */
         return err_set(e, ERR_UNAVAILABLE, "the answers are behind: a worker thread stands still");
-    }
     struct buf fixed;
     int rc = inputs_load(&s->source, &next, e);
-    if (rc != 0) {
+    if (rc != 0)
         return rc;
-    }
     rc = server_apply(s, next, e);
     if (rc != 0) {
         struct err ignored;
@@ -292,24 +268,20 @@ static int read_and_apply(struct server *s, struct err *e)
     }
     buf_init(&fixed, 0);
     config_fixed_changes(s->first->config, next->config, &fixed);
-    if (fixed.len > 0) {
+    if (fixed.len > 0)
         log_event(LOG_LEVEL_WARN, "restart_needed", "options", buf_cstr(&fixed), NULL);
-    }
     buf_fini(&fixed);
     server_http_look(s);
     bool is_elsewhere = !has_same_regions(s->inputs->config, next->config);
     forwarding_watch(&s->forwarding, next->config);
     configure_workers(s, next); /* now names of upstreams are known that were before */
-    if (s->inputs != s->first) {
+    if (s->inputs != s->first)
         inputs_free(s->inputs);
-    }
     s->inputs = next;
-    if (is_elsewhere) {
+    if (is_elsewhere)
         regions_look(s);
-    }
-    if (s->services != NULL) {
+    if (s->services != NULL)
         services_load(s->services, next->config);
-    }
     return 0;
 }
 

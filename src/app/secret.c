@@ -16,14 +16,12 @@ static ssize_t read_some(int fd, char *out, size_t cap)
     size_t len = 0;
     while (len < cap) {
         ssize_t n = read(fd, out + len, cap - len);
-        if (n == 0) {
+        if (n == 0)
             break;
-        }
-        if (n > 0) {
+        if (n > 0)
             len += (size_t)n;
-        } else if (errno != EINTR) {
+        else if (errno != EINTR)
             return -1;
-        }
     }
     return (ssize_t)len;
 }
@@ -37,16 +35,13 @@ static int load_fd(int fd, const char *path, const char *what, size_t max, bool 
                    struct err *e)
 {
     struct stat st;
-    if (fstat(fd, &st) != 0) {
+    if (fstat(fd, &st) != 0)
         return fail(path, what, e);
-    }
-    if (is_private && (st.st_mode & (S_IRWXO | S_IWGRP)) != 0) {
+    if (is_private && (st.st_mode & (S_IRWXO | S_IWGRP)) != 0)
         return err_set(e, ERR_BADARG, "%s %s is open to others; chmod 0640 %s", what, path, path);
-    }
     char *text = malloc(max + 2);
-    if (text == NULL) {
+    if (text == NULL)
         return err_set(e, ERR_NOMEM, "%s", err_meaning(ERR_NOMEM));
-    }
     ssize_t n = read_some(fd, text, max + 1);
     text[n > 0 ? n : 0] = '\0';
     if (n < 0 || (size_t)n > max) {
@@ -62,9 +57,8 @@ static int load_fd(int fd, const char *path, const char *what, size_t max, bool 
 int secret_load(const char *path, const char *what, size_t max, bool is_private, char **out, size_t *len, struct err *e)
 {
     int fd = open(path, O_RDONLY | O_CLOEXEC | O_NOCTTY);
-    if (fd < 0) {
+    if (fd < 0)
         return fail(path, what, e);
-    }
     int rc = load_fd(fd, path, what, max, is_private, out, len, e);
     close(fd);
     return rc;

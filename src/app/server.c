@@ -33,9 +33,8 @@
 uint64_t server_random(void)
 {
     uint64_t n;
-    if (getrandom(&n, sizeof(n), 0) != sizeof(n)) {
+    if (getrandom(&n, sizeof(n), 0) != sizeof(n))
         n = clock_wall_us() * UINT64_C(0x9e3779b97f4a7c15) ^ (uint64_t)getpid(); /* an old kernel in a bad moment */
-    }
     return n;
 }
 
@@ -51,22 +50,20 @@ static unsigned usable_cores(void)
 static void on_reply(void *arg, const struct effect *reply)
 {
     struct server *s = arg;
-    if (reply->u.reply.request == REQUEST_IMPORT) {
+    if (reply->u.reply.request == REQUEST_IMPORT)
         imports_reply(s->imports, reply);
-    } else if ((reply->u.reply.request & REQUEST_HTTP) != 0) {
+    else if ((reply->u.reply.request & REQUEST_HTTP) != 0)
         httpd_reply(s->httpd, reply);
-    } else {
+    else
         control_reply(s->control, reply);
-    }
 }
 
 static void on_change(void *arg, const struct effect *change)
 {
     struct server *s = arg;
     notices_change(s->notifying.notices, change, turn_time(s->turn)->wall_us);
-    if (s->httpd != NULL) {
+    if (s->httpd != NULL)
         httpd_change(s->httpd, change);
-    }
     imports_change(s->imports, change);
     exports_change(s->exports, change);
     regions_change(s, change);
@@ -101,19 +98,15 @@ static void on_turn_end(void *arg)
     notifying_turn(s);
     successor_turn(s);
     exports_turn(s->exports, s->predecessor.fd < 0 && !successor_has_registry(s));
-    if (s->node != NULL) {
+    if (s->node != NULL)
         node_flush(s->node);
-    }
     tell_of_behind(s);
-    for (unsigned i = 0; s->workers != NULL && i < s->n_workers; i++) {
-        if (answers_take_news(s->answers, i)) {
+    for (unsigned i = 0; s->workers != NULL && i < s->n_workers; i++)
+        if (answers_take_news(s->answers, i))
             worker_wake(s->workers[i]);
-        }
-    }
     control_flush(s->control);
-    if (s->httpd != NULL) {
+    if (s->httpd != NULL)
         httpd_flush(s->httpd);
-    }
 }
 
 static uint64_t on_next_ms(void *arg)
@@ -159,8 +152,8 @@ static void size_up(struct server *s)
     const struct config *c = s->inputs->config;
     unsigned places = c->server.n_cpus > 0 ? (unsigned)c->server.n_cpus : usable_cores();
     s->n_workers = c->server.workers > 0 ? c->server.workers : places;
-    uint64_t wanted = FILES_BESIDE + c->registry.clients + c->http.clients + (uint64_t)s->n_workers * c->dns.tcp_clients +
-                      PROBE_FILES * (uint64_t)c->health.max_probes;
+    uint64_t wanted = FILES_BESIDE + c->registry.clients + c->http.clients +
+                      (uint64_t)s->n_workers * c->dns.tcp_clients + PROBE_FILES * (uint64_t)c->health.max_probes;
     uint64_t have = privileges_raise_files(wanted + KEPT_PROBES_MAX);
     /* Few servers have all the clients that they allow, so what is short is shared. */
     s->kept_probes = have >= wanted + KEPT_PROBES_MAX || have / 2 > KEPT_PROBES_MAX ? KEPT_PROBES_MAX : have / 2;
@@ -174,9 +167,8 @@ static int set_id(struct server *s)
 {
     char host[HOST_NAME_MAX_LEN] = "";
     const char *id = s->inputs->config->server.id;
-    if (id == NULL && gethostname(host, sizeof(host) - 1) == 0) {
+    if (id == NULL && gethostname(host, sizeof(host) - 1) == 0)
         id = host;
-    }
     s->id = strdup(id != NULL ? id : "");
     return s->id != NULL ? 0 : ERR_NOMEM;
 }
@@ -189,9 +181,8 @@ static int make_core(struct server *s)
     s->registry_id = server_random();
     struct registry_options options;
     server_registry_options(s, c, &options);
-    if (revision == 0 && !s->store_vtable->is_shared) {
+    if (revision == 0 && !s->store_vtable->is_shared)
         revision = turn_time(s->turn)->wall_us; /* grows from run to run though nothing is kept */
-    }
     if (s->predecessor.fd >= 0) {
         s->registry_id = s->predecessor.registry_id;
         revision = revision > s->predecessor.revision ? revision : s->predecessor.revision;
@@ -200,10 +191,8 @@ static int make_core(struct server *s)
         registry_new(&options, &c->dns.policy, revision, server_random(), now_ms, &s->registry) != 0 ||
         publisher_new(s->answers, s->registry, &s->publisher) != 0 ||
         health_new(c->health.max_probes, server_random(), now_ms, &s->health) != 0 ||
-        residents_new(s->hosts, &s->residents) != 0 ||
-        changes_new(c->registry.history, revision, &s->changes) != 0) {
+        residents_new(s->hosts, &s->residents) != 0 || changes_new(c->registry.history, revision, &s->changes) != 0)
         return ERR_NOMEM;
-    }
     struct core_parts parts = {
         .registry = s->registry,
         .publisher = s->publisher,
@@ -245,9 +234,8 @@ static int make_control(struct server *s)
                    .output_max = c->registry.output_max},
     };
     int rc = control_new(&o, &s->control);
-    for (size_t i = 0; rc == 0 && i < s->sockets.registry.n; i++) {
+    for (size_t i = 0; rc == 0 && i < s->sockets.registry.n; i++)
         rc = control_listen(s->control, s->sockets.registry.fds[i]);
-    }
     return rc;
 }
 
@@ -256,9 +244,8 @@ static int listen_to(struct server *s, unsigned worker, size_t dns_index)
 {
     const struct sockets *all = &s->sockets;
     int rc = 0;
-    for (unsigned i = worker; rc == 0 && i < all->n_pairs[dns_index]; i += s->n_workers) {
+    for (unsigned i = worker; rc == 0 && i < all->n_pairs[dns_index]; i += s->n_workers)
         rc = worker_listen(s->workers[worker], &all->pairs[dns_index][i], listen_is_wildcard(&all->dns[dns_index]));
-    }
     return rc;
 }
 
@@ -267,9 +254,8 @@ int server_start_workers(struct server *s, struct err *e)
     const struct config *c = s->inputs->config;
     struct worker_options o;
     int filled = sockets_fill(&s->sockets, e);
-    if (filled != 0) {
+    if (filled != 0)
         return filled;
-    }
     limits_start(&s->limits, s->loop, server_configure_workers, s);
     forwarding_watch(&s->forwarding, c);
     server_watch_upstreams(s);
@@ -277,22 +263,18 @@ int server_start_workers(struct server *s, struct err *e)
     struct worker_parts parts = {
         .wake = turn_wake, .wake_arg = s->turn, .key = server_random(), .limited = &s->limits.limited};
     s->workers = calloc(s->n_workers, sizeof(struct worker *));
-    if (s->workers == NULL) {
+    if (s->workers == NULL)
         return ERR_NOMEM;
-    }
     for (unsigned i = 0; i < s->n_workers; i++) {
         parts.reader = answers_reader(s->answers, i);
         parts.cpu = c->server.n_cpus > 0 ? c->server.cpus[i % c->server.n_cpus] : WORKER_ANYWHERE;
         int rc = worker_new(&parts, &o, &s->workers[i]);
-        for (size_t k = 0; rc == 0 && k < s->sockets.n_dns; k++) {
+        for (size_t k = 0; rc == 0 && k < s->sockets.n_dns; k++)
             rc = listen_to(s, i, k);
-        }
-        if (rc == 0) {
+        if (rc == 0)
             rc = worker_start(s->workers[i], e);
-        }
-        if (rc != 0) {
+        if (rc != 0)
             return rc;
-        }
     }
     return 0;
 }
@@ -314,9 +296,8 @@ static int make_services(struct server *s)
     const struct services_parts parts = {
         .loop = s->loop, .registry = s->registry, .core = s->core, .time = turn_time(s->turn)};
     int rc = services_new(&parts, &s->services);
-    if (rc == 0) {
+    if (rc == 0)
         services_load(s->services, s->inputs->config);
-    }
     return rc;
 }
 
@@ -336,11 +317,10 @@ static int make_imports(struct server *s, struct err *e)
                                         .ready = server_imported,
                                         .arg = s};
     rc = rc == 0 ? imports_new(&parts, &s->imports) : rc;
-    if (rc == 0 && !imports_is_ready(s->imports)) {
+    if (rc == 0 && !imports_is_ready(s->imports))
         answers_set_view(s->answers, VIEW_NONE); /* to say that a name does not exist would be believed */
-    } else if (rc == 0) {
+    else if (rc == 0)
         server_store_presume(s);
-    }
     return rc == 0 ? exports_new(&parts, &s->exports) : rc;
 }
 
@@ -353,9 +333,8 @@ static int make_parts(struct server *s, struct err *e)
     s->loop = ev_loop_new(EVBACKEND_EPOLL | EVFLAG_NOENV);
     if (s->loop == NULL || turn_new(s->loop, &hooks, &s->turn) != 0 ||
         hosts_new(server_random(), clock_mono_ms(), &s->hosts) != 0 ||
-        resolver_new(s->loop, s->hosts, &s->resolver) != 0) {
+        resolver_new(s->loop, s->hosts, &s->resolver) != 0)
         return ERR_NOMEM;
-    }
     s->mark = server_random();
     s->forwarding =
         (struct forwarding){.loop = s->loop, .resolved = s->hosts, .changed = server_configure_workers, .arg = s};
@@ -366,43 +345,32 @@ static int make_parts(struct server *s, struct err *e)
                                     .done = server_probe_done,
                                     .arg = s};
     int rc = set_id(s);
-    if (rc == 0) {
+    if (rc == 0)
         rc = server_store_open(s, e);
-    }
-    if (rc == 0) {
+    if (rc == 0)
         rc = make_core(s);
-    }
-    if (rc == 0) {
+    if (rc == 0)
         rc = prober_new(&prober, &s->prober, e);
-    }
-    if (rc == 0) {
+    if (rc == 0)
         rc = notifying_new(s);
-    }
-    if (rc == 0) {
+    if (rc == 0)
         rc = make_control(s);
-    }
-    if (rc == 0) {
+    if (rc == 0)
         rc = server_apply(s, s->inputs, e);
-    }
-    if (rc == 0) {
+    if (rc == 0)
         rc = server_store_load(s, e);
-    }
     if (rc == 0) {
         regions_look(s);
         publish_on_spill(s->publisher, regions_spilled, s);
     }
-    if (rc == 0 && !is_shared) {
+    if (rc == 0 && !is_shared)
         rc = make_services(s); /* files win over what the store holds */
-    }
-    if (rc == 0) {
+    if (rc == 0)
         rc = make_imports(s, e);
-    }
-    if (rc == 0) {
+    if (rc == 0)
         rc = server_http_new(s, e);
-    }
-    if (rc == 0) {
+    if (rc == 0)
         notifying_begin(s);
-    }
     return rc;
 }
 
@@ -417,30 +385,24 @@ int server_start(struct server *s, const struct config_source *src, struct input
     s->started_ms = clock_mono_ms();
     size_up(s);
     int rc = server_open_sockets(s, replaces, e);
-    if (rc == 0) {
+    if (rc == 0)
         rc = server_store_find(s);
-    }
-    if (rc == 0) {
+    if (rc == 0)
         rc = server_http_secrets(s, e);
-    }
-    if (rc == 0) {
+    if (rc == 0)
         rc = server_confine(s, e);
-    }
-    if (rc == 0) {
+    if (rc == 0)
         rc = make_parts(s, e);
-    }
     if (rc == 0) {
         core_turn(s->core, turn_time(s->turn)); /* the first publication, before the first question */
         watch_signals(s);
     }
-    if (rc == 0 && replaces) {
+    if (rc == 0 && replaces)
         server_pause(s, true); /* until nobody else answers DNS: who has a reply finds what it promised */
-    } else if (rc == 0) {
+    else if (rc == 0)
         rc = server_start_workers(s, e);
-    }
-    if (rc != 0 && e->text[0] == '\0') {
+    if (rc != 0 && e->text[0] == '\0')
         err_set(e, rc, "%s", err_meaning(rc));
-    }
     return rc;
 }
 
@@ -474,8 +436,8 @@ void server_tell_ready(const struct server *s, int fd)
     sockets_text(s->sockets.registry.at, s->sockets.registry.n, &registry);
     sockets_text(s->sockets.http.at, s->sockets.http.n, &http);
     log_event(LOG_LEVEL_INFO, "ready", "version", PACKAGE_VERSION, "dns", buf_cstr(&dns), "registry",
-              buf_cstr(&registry), "http", buf_cstr(&http), "workers", LOG_NUM(s->n_workers), "store", s->store_vtable->name, "pid",
-              LOG_NUM(getpid()), NULL);
+              buf_cstr(&registry), "http", buf_cstr(&http), "workers", LOG_NUM(s->n_workers), "store",
+              s->store_vtable->name, "pid", LOG_NUM(getpid()), NULL);
     supervisor_tell("READY=1");
     if (fd >= 0)
         tell_listeners(s, fd);
@@ -489,9 +451,8 @@ void server_run(struct server *s)
     turn_begin(s->turn);
     ev_run(s->loop, 0);
     on_turn_end(s); /* replies that the signal found half-way */
-    if (s->end != SERVER_IS_REPLACED) {
+    if (s->end != SERVER_IS_REPLACED)
         supervisor_tell("STOPPING=1");
-    }
 }
 
 /* ── end ── */
@@ -508,9 +469,8 @@ void server_stop(struct server *s)
 {
     ignore_signals();
     successor_stop(s);
-    for (unsigned i = 0; s->workers != NULL && i < s->n_workers; i++) {
+    for (unsigned i = 0; s->workers != NULL && i < s->n_workers; i++)
         worker_free(s->workers[i]);
-    }
     ev_timer_stop(s->loop, &s->upstreams.look);
     forwarding_stop(&s->forwarding);
     limits_stop(&s->limits);
@@ -545,13 +505,11 @@ void server_free(struct server *s)
     hosts_free(s->hosts); /* those who followed names are gone */
     answers_free(s->answers);
     turn_free(s->turn);
-    if (s->loop != NULL) {
+    if (s->loop != NULL)
         ev_loop_destroy(s->loop);
-    }
     free(s->id);
     server_store_free(s);
-    if (s->first != s->inputs) {
+    if (s->first != s->inputs)
         inputs_free(s->first);
-    }
     inputs_free(s->inputs);
 }

@@ -72,15 +72,15 @@ struct server {
     struct store *store;
     char *store_path;
     uint64_t registry_id; /* of a store that keeps nothing: another one in each process */
-    struct list notes; /* between server_store_load and server_store_presume */
-    struct node *node; /* of a cluster; NULL: this server is alone */
+    struct list notes;    /* between server_store_load and server_store_presume */
+    struct node *node;    /* of a cluster; NULL: this server is alone */
     struct core *core;
     struct prober *prober;
     struct notifiers *notifiers;
     struct command_notifiers notifier_hooks;
     struct notifying notifying;
     struct control *control;
-    struct httpd *httpd; /* NULL: no address of [http] */
+    struct httpd *httpd;                 /* NULL: no address of [http] */
     struct http_secrets *http_secrets;   /* between server_http_secrets and server_http_new */
     uint64_t http_certificate;           /* digest of its file as it was read; 0: none */
     char http_address[ADDRESS_TEXT_MAX]; /* of this machine */
@@ -155,12 +155,12 @@ void server_pause(struct server *s, bool is_paused);
 void server_registry_options(const struct server *s, const struct config *c, struct registry_options *out);
 /* The options that concern workers. */
 void server_worker_options(struct server *s, const struct inputs *in, struct worker_options *out);
-/* Anew, with what holds: other upstreams stand in the files, or behind the names, that [forward] has; or there is another
- * secret for cookies. `arg`: a struct server */
+/* Anew, with what holds: other upstreams stand in the files, or behind the names, that [forward] has; or there is
+ * another secret for cookies. `arg`: a struct server */
 void server_configure_workers(void *arg);
 
-/* storage.c, in this order: which store and where (before privileges are dropped: a server started by root makes the folder for
- * the user whom it becomes), opening it, and, once all else is made, taking back what it holds. */
+/* storage.c, in this order: which store and where (before privileges are dropped: a server started by root makes the
+ * folder for the user whom it becomes), opening it, and, once all else is made, taking back what it holds. */
 int server_store_find(struct server *s) MUST_CHECK;
 int server_store_open(struct server *s, struct err *e) MUST_CHECK;
 int server_store_load(struct server *s, struct err *e) MUST_CHECK;
@@ -182,10 +182,11 @@ void server_hosts_take(struct server *s, int fd);
 void server_store_free(struct server *s);           /* what is left of all this; the store is closed before */
 void server_store_info(void *arg, struct buf *out); /* `arg`: a struct server */
 
-/* http.c: the files of [http] that only root may read, before it is given up; then, once all is restored, the interface. */
+/* http.c: the files of [http] that only root may read, before it is given up; then, once all is restored, the
+ * interface. */
 int server_http_secrets(struct server *s, struct err *e) MUST_CHECK;
 int server_http_new(struct server *s, struct err *e) MUST_CHECK;
-void server_http_forget(struct server *s); /* the files, if the start came no further */
+void server_http_forget(struct server *s);     /* the files, if the start came no further */
 void server_http_look(const struct server *s); /* warns if the certificate's file is another one now */
 void server_http_limits(const struct config *c, struct httpd_limits *out);
 uint64_t server_random(void);

@@ -41,11 +41,10 @@ struct reading {
 static void wrong(struct services *v, const char *text, const char *now)
 {
     v->n_wrong++;
-    if (v->tell != NULL) {
+    if (v->tell != NULL)
         v->tell(text);
-    } else {
+    else
         log_event(LOG_LEVEL_ERROR, "service_file", "why", text, "now", now, NULL);
-    }
 }
 
 static void wrong_file(struct services *v, const char *name, const char *text)
@@ -63,12 +62,10 @@ static void log_warnings(struct buf *warnings)
 {
     char *rest = NULL;
     buf_putc(warnings, '\0');
-    if (warnings->failed) {
+    if (warnings->failed)
         return; /* no memory even for the warnings: what matters more will fail soon */
-    }
-    for (char *line = strtok_r((char *)warnings->data, "\n", &rest); line != NULL; line = strtok_r(NULL, "\n", &rest)) {
+    for (char *line = strtok_r((char *)warnings->data, "\n", &rest); line != NULL; line = strtok_r(NULL, "\n", &rest))
         log_event(LOG_LEVEL_WARN, "service_file", "text", line, NULL);
-    }
 }
 
 /* ── one file ── */
@@ -92,17 +89,15 @@ static int take_file(struct reading *r, const char *name, const char *text, size
     struct service_file content;
     struct buf warnings;
     struct err e;
-    if (is_read && !r->is_forced) {
+    if (is_read && !r->is_forced)
         return 0;
-    }
     buf_init(&warnings, 0);
     int rc = parse(v, name, text, len, &content, &warnings, &e);
     if (rc == 0) {
         size_t n = content.n;
         rc = placed_put(v->placed, name, mark, &content, &is_new);
-        if (rc == 0 && (is_new || !is_read)) {
+        if (rc == 0 && (is_new || !is_read))
             log_file(is_new ? "loaded" : "changed", name, n);
-        }
         log_warnings(&warnings);
     } else if (rc != ERR_NOMEM) {
         wrong_file(v, name, e.text);
@@ -117,9 +112,8 @@ static int keep_name(struct reading *r, const char *name)
     if (r->n_names == r->cap_names) {
         size_t cap = r->cap_names == 0 ? 16 : 2 * r->cap_names;
         char **names = realloc(r->names, cap * sizeof(*names));
-        if (names == NULL) {
+        if (names == NULL)
             return ERR_NOMEM;
-        }
         r->names = names;
         r->cap_names = cap;
     }
@@ -131,16 +125,13 @@ static int on_file(void *arg, const char *name, const char *text, size_t len, co
 {
     struct reading *r = arg;
     int rc = keep_name(r, name);
-    if (rc != 0) {
+    if (rc != 0)
         return rc;
-    }
-    if (text != NULL) {
+    if (text != NULL)
         return take_file(r, name, text, len, hash_bytes(text, len, 0));
-    }
     uint64_t mark = hash_bytes(why->text, strlen(why->text), 1); /* another reason is told, too */
-    if (!placed_is_read(r->v->placed, name, mark) || r->is_forced) {
+    if (!placed_is_read(r->v->placed, name, mark) || r->is_forced)
         wrong_file(r->v, name, why->text);
-    }
     return placed_spoil(r->v->placed, name, mark);
 }
 
@@ -184,9 +175,8 @@ static int read_folder(struct reading *r)
         placed_drop(v->placed, has_name, on_gone, r);
         return 0;
     }
-    if (rc != ERR_NOMEM) {
+    if (rc != ERR_NOMEM)
         wrong(v, e.text, "what the files said before holds");
-    }
     return rc;
 }
 
@@ -199,9 +189,8 @@ static int on_place(void *arg, const struct service_file_item *item, const char 
                        item->service, key);
     }
     int rc = registry_place(v->parts.registry, item->service, item->desc, file, v->parts.time->now_ms, &v->effects, e);
-    if (v->parts.core != NULL) {
+    if (v->parts.core != NULL)
         core_effects(v->parts.core, &v->effects, v->parts.time);
-    }
     effects_clear(&v->effects);
     return rc;
 }
@@ -228,12 +217,10 @@ static int read_and_apply(struct services *v, bool is_forced)
     const struct placed_sink sink = {.arg = v, .place = on_place, .take = on_take, .tell = on_tell};
     struct reading r = {.v = v, .is_forced = is_forced};
     int rc = read_folder(&r);
-    if (rc == 0) {
+    if (rc == 0)
         rc = placed_apply(v->placed, &sink);
-    }
-    for (size_t i = 0; i < r.n_names; i++) {
+    for (size_t i = 0; i < r.n_names; i++)
         free(r.names[i]);
-    }
     free(r.names);
     return rc;
 }
@@ -255,16 +242,14 @@ static void on_changed(void *arg)
 int services_new(const struct services_parts *parts, struct services **out)
 {
     struct services *v = calloc(1, sizeof(*v));
-    if (v == NULL) {
+    if (v == NULL)
         return ERR_NOMEM;
-    }
     const struct services_watch_hooks hooks = {.arg = v, .changed = on_changed};
     v->parts = *parts;
     effects_init(&v->effects);
     int rc = placed_new(&v->placed);
-    if (rc == 0 && parts->loop != NULL) {
+    if (rc == 0 && parts->loop != NULL)
         rc = services_watch_new(parts->loop, &hooks, &v->watch);
-    }
     if (rc != 0) {
         services_free(v);
         return rc;
@@ -275,9 +260,8 @@ int services_new(const struct services_parts *parts, struct services **out)
 
 void services_free(struct services *v)
 {
-    if (v == NULL) {
+    if (v == NULL)
         return;
-    }
     services_watch_free(v->watch);
     placed_free(v->placed);
     effects_fini(&v->effects);
@@ -304,9 +288,8 @@ int services_check(const struct inputs *in, void (*tell)(const char *text))
     struct services_parts parts = {.time = &time};
     struct services *v = NULL;
     int rc = registry_new(&c->registry.options, &c->dns.policy, 0, 0, 0, &parts.registry);
-    if (rc == 0) {
+    if (rc == 0)
         rc = services_new(&parts, &v);
-    }
     if (rc == 0) {
         rc = registry_reserve(parts.registry, (const char *const *)in->names.reserved, in->names.n_reserved, 0,
                               &v->effects);
@@ -318,9 +301,8 @@ int services_check(const struct inputs *in, void (*tell)(const char *text))
         rc = read_and_apply(v, true);
         rc = rc == 0 && v->n_wrong > 0 ? ERR_BADARG : rc;
     }
-    if (rc == ERR_NOMEM) {
+    if (rc == ERR_NOMEM)
         tell("out of memory");
-    }
     services_free(v);
     registry_free(parts.registry);
     return rc;

@@ -13,9 +13,8 @@
 static int add_pair(struct sockets *s, size_t i)
 {
     struct listen_pair *more = reallocarray(s->pairs[i], s->n_pairs[i] + 1, sizeof(*more));
-    if (more == NULL) {
+    if (more == NULL)
         return ERR_NOMEM;
-    }
     s->pairs[i] = more;
     more[s->n_pairs[i]++] = (struct listen_pair){.udp = -1, .tcp = -1};
     return 0;
@@ -27,9 +26,8 @@ static int make_pairs(struct sockets *s, size_t i, unsigned n_workers, struct gi
     for (unsigned k = 0;; k++) {
         struct listen_pair pair = {.udp = given_take(given, &s->dns[i], SOCK_DGRAM, NULL),
                                    .tcp = given_take(given, &s->dns[i], SOCK_STREAM, NULL)};
-        if (k >= n_workers && pair.udp < 0 && pair.tcp < 0) {
+        if (k >= n_workers && pair.udp < 0 && pair.tcp < 0)
             return 0;
-        }
         if (add_pair(s, i) != 0) {
             listen_close_pairs(&pair, 1);
             return ERR_NOMEM;
@@ -54,18 +52,16 @@ static int open_dns(const struct config *c, unsigned n_workers, struct given *gi
 int sockets_fill(struct sockets *s, struct err *e)
 {
     int rc = 0;
-    for (size_t i = 0; rc == 0 && i < s->n_dns; i++) {
+    for (size_t i = 0; rc == 0 && i < s->n_dns; i++)
         rc = listen_fill_pairs(&s->dns[i], s->pairs[i], s->n_pairs[i], e);
-    }
     return rc;
 }
 
 static int open_one(struct socket_list *s, size_t i, const char *user, struct given *given, struct err *e)
 {
     s->fds[i] = given_take(given, &s->at[i], SOCK_STREAM, &s->owner[i]);
-    if (s->fds[i] >= 0) {
+    if (s->fds[i] >= 0)
         return listen_adopt(&s->at[i], SOCK_STREAM, s->fds[i], e);
-    }
     s->has_made_folder[i] = s->at[i].is_unix && folder_make(s->at[i].path, user);
     return listen_open(&s->at[i], SOCK_STREAM, &s->fds[i], e);
 }
@@ -77,45 +73,36 @@ static int open_list(const struct config_listen *at, size_t n, const char *user,
         s->at[i] = at[i];
         s->n++;
         int rc = open_one(s, i, user, given, e);
-        if (rc != 0) {
+        if (rc != 0)
             return rc;
-        }
     }
     return 0;
 }
 
 static void close_list(struct socket_list *s)
 {
-    for (size_t i = 0; i < s->n; i++) {
-        if (s->owner[i] == SOCKET_IS_OURS) {
+    for (size_t i = 0; i < s->n; i++)
+        if (s->owner[i] == SOCKET_IS_OURS)
             listen_close(&s->at[i], s->fds[i]);
-        } else if (s->fds[i] >= 0) {
+        else if (s->fds[i] >= 0)
             close(s->fds[i]);
-        }
-    }
-    for (size_t i = 0; i < s->n; i++) { /* two sockets may be in one folder: when both are gone */
-        if (s->has_made_folder[i]) {
+    for (size_t i = 0; i < s->n; i++) /* two sockets may be in one folder: when both are gone */
+        if (s->has_made_folder[i])
             folder_remove(s->at[i].path);
-        }
-    }
 }
 
 int sockets_open(const struct config *c, unsigned n_workers, struct given *given, struct sockets *out, struct err *e)
 {
     memset(out, 0, sizeof(*out));
     int rc = open_dns(c, n_workers, given, out, e);
-    if (rc == 0) {
+    if (rc == 0)
         rc = open_list(c->registry.listen, c->registry.n_listen, c->server.user, given, &out->registry, e);
-    }
-    if (rc == 0) {
+    if (rc == 0)
         rc = open_list(c->http.listen, c->http.n_listen, c->server.user, given, &out->http, e);
-    }
-    if (rc == 0) {
+    if (rc == 0)
         rc = open_list(c->http.tls_listen, c->http.n_tls_listen, c->server.user, given, &out->http_tls, e);
-    }
-    if (rc != 0) {
+    if (rc != 0)
         sockets_close(out);
-    }
     return rc;
 }
 
@@ -150,11 +137,9 @@ int sockets_each(const struct sockets *s, int (*each)(void *arg, int fd, enum so
             rc = rc == 0 ? each(arg, s->pairs[i][k].tcp, SOCKET_IS_OURS) : rc;
         }
     }
-    for (size_t i = 0; i < sizeof(lists) / sizeof(lists[0]); i++) {
-        for (size_t k = 0; rc == 0 && k < lists[i]->n; k++) {
+    for (size_t i = 0; i < sizeof(lists) / sizeof(lists[0]); i++)
+        for (size_t k = 0; rc == 0 && k < lists[i]->n; k++)
             rc = each(arg, lists[i]->fds[k], lists[i]->owner[k]);
-        }
-    }
     return rc;
 }
 

@@ -1,7 +1,7 @@
 /* The store of the server: which one, where its file is, and taking back what it holds.
  *
- * What can go wrong: the file is not to be had, damaged, or holds what is no instance. Then the server does not start, because a
- * registry that forgot something would be believed. */
+ * What can go wrong: the file is not to be had, damaged, or holds what is no instance. Then the server does not start,
+ * because a registry that forgot something would be believed. */
 #include "config.h" /* _GNU_SOURCE */
 
 #include "app/server.h"
@@ -28,9 +28,8 @@
 static char *store_path(const struct config *c)
 {
     char *path;
-    if (c->store.path != NULL) {
+    if (c->store.path != NULL)
         return strdup(c->store.path);
-    }
     return asprintf(&path, "%s/registry.db", c->server.state_dir) >= 0 ? path : NULL;
 }
 
@@ -38,16 +37,13 @@ int server_store_find(struct server *s)
 {
     const struct config *c = s->inputs->config;
     s->store_vtable = strcmp(c->store.type, "etcd") == 0 ? &store_cluster : store_find(c->store.type);
-    if (s->store_vtable->is_shared) {
+    if (s->store_vtable->is_shared)
         return 0;
-    }
     s->store_path = store_path(c);
-    if (s->store_path == NULL) {
+    if (s->store_path == NULL)
         return ERR_NOMEM;
-    }
-    if (s->store_vtable->is_durable) {
+    if (s->store_vtable->is_durable)
         (void)folder_make(s->store_path, c->server.user);
-    }
     return 0;
 }
 
@@ -55,19 +51,18 @@ int server_store_find(struct server *s)
 static const char *node_address(const struct server *s, char out[LISTEN_TEXT_MAX])
 {
     const struct config *c = s->inputs->config;
-    return c->etcd.address != NULL ? c->etcd.address : listen_text(&s->sockets.registry.at[config_node_listener(c)], out);
+    return c->etcd.address != NULL ? c->etcd.address
+                                   : listen_text(&s->sockets.registry.at[config_node_listener(c)], out);
 }
 
 int server_store_open(struct server *s, struct err *e)
 {
     char address[LISTEN_TEXT_MAX];
     int taken = s->predecessor.fd >= 0 ? predecessor_take_registry(s, e) : 0;
-    if (taken != 0) {
+    if (taken != 0)
         return taken;
-    }
-    if (!s->store_vtable->is_shared) {
+    if (!s->store_vtable->is_shared)
         return s->store_vtable->open(s->store_path, turn_wake, s->turn, &s->store, e);
-    }
     const struct node_parts parts = {.loop = s->loop,
                                      .turn = s->turn,
                                      .inputs = s->inputs,
@@ -76,9 +71,8 @@ int server_store_open(struct server *s, struct err *e)
                                      .kept = notifying_kept,
                                      .kept_arg = s};
     int rc = node_new(&parts, &s->node, e);
-    if (rc == 0) {
+    if (rc == 0)
         s->store = cluster_store(node_cluster(s->node));
-    }
     return rc;
 }
 
@@ -101,9 +95,8 @@ static int keep_note(struct server *s, const struct store_record *rec)
 {
     size_t service = strlen(rec->service) + 1, id = strlen(rec->id) + 1;
     struct note *n = malloc(sizeof(*n) + service + id);
-    if (n == NULL) {
+    if (n == NULL)
         return ERR_NOMEM;
-    }
     n->record = *rec;
     n->record.service = memcpy(n->names, rec->service, service);
     n->record.id = memcpy(n->names + service, rec->id, id);
@@ -115,9 +108,8 @@ static int keep_note(struct server *s, const struct store_record *rec)
 static struct note *pop_note(struct server *s)
 {
     struct note *n = !list_is_empty(&s->notes) ? CONTAINER_OF(s->notes.next, struct note, link) : NULL;
-    if (n != NULL) {
+    if (n != NULL)
         list_remove(&n->link);
-    }
     return n;
 }
 
@@ -127,9 +119,8 @@ void server_store_presume(struct server *s)
     struct effects x;
     effects_init(&x);
     for (struct note *n; (n = pop_note(s)) != NULL; free(n)) {
-        if (registry_presume(s->registry, &n->record, t->now_ms, &x) == ERR_NOTFOUND) {
+        if (registry_presume(s->registry, &n->record, t->now_ms, &x) == ERR_NOTFOUND)
             core_forget(s->core, n->record.service, n->record.id);
-        }
         core_effects(s->core, &x, t);
     }
     effects_fini(&x);
@@ -137,9 +128,8 @@ void server_store_presume(struct server *s)
 
 void server_store_free(struct server *s)
 {
-    for (struct note *n; (n = pop_note(s)) != NULL;) {
+    for (struct note *n; (n = pop_note(s)) != NULL;)
         free(n);
-    }
     free(s->store_path);
 }
 
@@ -151,9 +141,8 @@ struct restored {
 static int restore_one(const struct store_record *rec, void *arg)
 {
     struct restored *r = arg;
-    if (rec->is_note) {
+    if (rec->is_note)
         return keep_note(r->server, rec);
-    }
     r->instances += rec->desc != NULL;
     r->held += rec->desc == NULL;
     r->away_ms = rec->away_ms;
@@ -182,9 +171,8 @@ static int load_saved(struct server *s, struct restored *r, struct err *e)
     int rc = store_sqlite.open(s->predecessor.saved, turn_wake, s->turn, &store, e);
     if (rc == 0) {
         rc = store_sqlite.load(store, restore_one, r, e);
-        if (rc == 0) {
+        if (rc == 0)
             rc = server_store_carry(store, s->store, e);
-        }
         store_sqlite.close(store);
     }
     return rc;
@@ -200,12 +188,12 @@ int server_store_load(struct server *s, struct err *e)
     }
     int rc =
         s->predecessor.saved[0] != '\0' ? load_saved(s, &r, e) : s->store_vtable->load(s->store, restore_one, &r, e);
-    if (rc == 0 && s->predecessor.fd >= 0 && s->predecessor.leases >= 0) {
+    if (rc == 0 && s->predecessor.fd >= 0 && s->predecessor.leases >= 0)
         server_leases_take(s, s->predecessor.leases);
-    }
     if (rc == 0 && r.instances + r.held > 0) {
         log_event(LOG_LEVEL_INFO, "restored", "instances", LOG_NUM(r.instances), "held", LOG_NUM(r.held), "away_ms",
-                  r.away_ms != UINT64_MAX ? LOG_NUM(r.away_ms) : "unknown", "took_ms", LOG_NUM(clock_mono_ms() - begin_ms), NULL);
+                  r.away_ms != UINT64_MAX ? LOG_NUM(r.away_ms) : "unknown", "took_ms",
+                  LOG_NUM(clock_mono_ms() - begin_ms), NULL);
     }
     return rc;
 }
@@ -223,15 +211,12 @@ static int take_news(struct saving *to)
     const struct timespec moment = {.tv_nsec = 1000000};
     struct store_news news[64];
     size_t n = store_sqlite.poll(to->store, news, sizeof(news) / sizeof(news[0]));
-    for (size_t i = 0; i < n; i++) {
-        if (news[i].kind != NEWS_DONE) {
+    for (size_t i = 0; i < n; i++)
+        if (news[i].kind != NEWS_DONE)
             return ERR_IO;
-        }
-    }
     to->n_waiting -= n;
-    if (n == 0) {
+    if (n == 0)
         (void)nanosleep(&moment, NULL);
-    }
     return 0;
 }
 
@@ -250,9 +235,8 @@ static int save_all(const struct server *s, struct store *store)
 {
     struct saving to = {.store = store};
     int rc = registry_save(s->registry, turn_time(s->turn)->now_ms, save_one, &to);
-    while (rc == 0 && to.n_waiting > 0) {
+    while (rc == 0 && to.n_waiting > 0)
         rc = take_news(&to);
-    }
     return rc;
 }
 
@@ -267,13 +251,11 @@ int server_store_save(struct server *s, char **path, struct err *e)
     int rc = store_sqlite.open(*path, turn_wake, s->turn, &store, e);
     if (rc == 0) {
         rc = server_store_carry(s->store, store, e);
-        if (rc == 0) {
+        if (rc == 0)
             rc = save_all(s, store);
-        }
         store_sqlite.close(store);
-        if (rc != 0) {
+        if (rc != 0)
             err_set(e, rc, "what is registered could not be written to %s", *path);
-        }
     }
     return rc;
 }
@@ -294,9 +276,8 @@ void server_store_discard(char **path)
         snprintf(name, sizeof(name), "%s%s", *path, parts[i]);
         (void)unlink(name);
     }
-    if (*path != NULL) {
+    if (*path != NULL)
         folder_remove(*path);
-    }
     free(*path);
     *path = NULL;
 }
@@ -305,15 +286,13 @@ void server_store_info(void *arg, struct buf *out)
 {
     const struct server *s = arg;
     struct store_status now = {.registry = s->registry_id};
-    if (s->store_vtable->status != NULL) {
+    if (s->store_vtable->status != NULL)
         s->store_vtable->status(s->store, &now);
-    }
     command_info_line(out, "store", "%s", s->store_vtable->name);
     command_info_line(out, "durable", "%d", s->store_vtable->is_durable);
     command_info_line(out, "registry_id", "%016" PRIx64, now.registry);
-    if (s->store_vtable->status == NULL) {
+    if (s->store_vtable->status == NULL)
         return;
-    }
     command_info_line(out, "store_path", "%s", now.path != NULL ? now.path : "");
     command_info_line(out, "store_writes", "%" PRIu64, now.writes);
     command_info_line(out, "store_commits", "%" PRIu64, now.commits);

@@ -41,9 +41,8 @@ static void part(struct server *s)
 {
     struct successor *x = &s->successor;
     ev_io_stop(s->loop, &x->on_message);
-    if (x->fd >= 0) {
+    if (x->fd >= 0)
         close(x->fd);
-    }
     x->fd = -1;
     server_store_discard(&x->saved);
 }
@@ -95,15 +94,12 @@ static int greet(struct server *s)
         snprintf(to.message.text, sizeof(to.message.text), "supervisor %s", supervisor);
         rc = handover_say(s->successor.fd, to.message.text);
     }
-    if (rc == 0) {
+    if (rc == 0)
         rc = flush_sockets(s, &to.message);
-    }
-    if (rc == 0) {
+    if (rc == 0)
         rc = sockets_each(&s->sockets, send_socket, &to);
-    }
-    if (rc == 0) {
+    if (rc == 0)
         rc = flush_sockets(s, &to.message);
-    }
     snprintf(to.message.text, sizeof(to.message.text), "store %s %s", s->store_vtable->name,
              s->store_vtable->is_durable && s->store_path != NULL ? s->store_path : "");
     return rc == 0 ? handover_say(s->successor.fd, to.message.text) : rc;
@@ -115,9 +111,8 @@ static size_t read_groups(const char *path, char *out, size_t cap)
 {
     int fd = open(path, O_RDONLY | O_CLOEXEC);
     ssize_t n = fd >= 0 ? read(fd, out, cap) : 0;
-    if (fd >= 0) {
+    if (fd >= 0)
         close(fd);
-    }
     return n > 0 ? (size_t)n : 0;
 }
 
@@ -133,12 +128,10 @@ static bool is_of_service(pid_t pid)
 /* NULL: nothing. */
 static const char *obstacle(pid_t pid)
 {
-    if (getpid() == 1 || pid == 0) {
+    if (getpid() == 1 || pid == 0)
         return "the server is the first process of a container, which would end with it; replace the container";
-    }
-    if (supervisor_name() != NULL && !is_of_service(pid)) {
+    if (supervisor_name() != NULL && !is_of_service(pid))
         return "the server is a service of systemd's; use `systemctl reload rollcalld`, which takes a new program, too";
-    }
     return NULL;
 }
 
@@ -158,9 +151,8 @@ static int change_store(struct server *s, const struct store_vtable *vtable, str
     int rc = next->open(s->store_path, turn_wake, s->turn, &store, e);
     if (rc == 0) {
         rc = server_store_carry(s->store, store, e);
-        if (rc != 0) {
+        if (rc != 0)
             next->close(store);
-        }
     }
     if (rc == 0) {
         s->store_vtable->close(s->store);
@@ -176,9 +168,8 @@ static int change_store(struct server *s, const struct store_vtable *vtable, str
 static int release_registry(struct server *s, struct err *e)
 {
     notifying_flush(s);
-    if (s->store_vtable->is_shared) {
+    if (s->store_vtable->is_shared)
         return 0;
-    }
     return s->store_vtable->is_durable ? change_store(s, &store_memory, e)
                                        : server_store_save(s, &s->successor.saved, e);
 }
@@ -195,17 +186,14 @@ static void give(struct server *s)
     s->successor.stage = SUCCESSOR_READS;
     FILE *const memory[] = {server_hosts_write(s), server_leases_write(s)};
     const size_t n = sizeof(memory) / sizeof(memory[0]);
-    for (size_t i = 0; i < n && memory[0] != NULL && memory[1] != NULL; i++) {
+    for (size_t i = 0; i < n && memory[0] != NULL && memory[1] != NULL; i++)
         m.fds[m.n_fds++] = fileno(memory[i]);
-    }
     snprintf(m.text, sizeof(m.text), "given %" PRIu64 " %" PRIu64 " %s", s->registry_id, registry_revision(s->registry),
              s->successor.saved != NULL ? s->successor.saved : "");
     (void)!handover_send(s->successor.fd, &m); /* if it has gone, the loop tells */
-    for (size_t i = 0; i < n; i++) {
-        if (memory[i] != NULL) {
+    for (size_t i = 0; i < n; i++)
+        if (memory[i] != NULL)
             fclose(memory[i]);
-        }
-    }
 }
 
 static void take_back(struct server *s)
@@ -215,16 +203,14 @@ static void take_back(struct server *s)
     int rc = s->successor.store != NULL ? ERR_UNAVAILABLE : 0;
     for (int i = 0; i < REOPEN_TRIES && rc == ERR_UNAVAILABLE; i++) {
         rc = change_store(s, NULL, &e);
-        if (rc == ERR_UNAVAILABLE) {
+        if (rc == ERR_UNAVAILABLE)
             (void)nanosleep(&moment, NULL);
-        } else if (rc == 0) {
+        else if (rc == 0)
             server_store_mend(s);
-        }
     }
     s->successor.stage = SUCCESSOR_NONE;
-    if (s->node != NULL) {
+    if (s->node != NULL)
         cluster_retake(node_cluster(s->node), turn_time(s->turn)->wall_us);
-    }
     if (rc != 0) {
         log_event(LOG_LEVEL_ERROR, "store_lost", "why", e.text, NULL);
         s->end = SERVER_HAS_FAILED;
@@ -248,9 +234,8 @@ static void step_down(struct server *s)
     sockets_leave(&s->sockets);
     close(x->on_connect.fd); /* its name is the successor's */
     x->on_connect.fd = -1;
-    for (unsigned i = 0; i < s->n_workers; i++) {
+    for (unsigned i = 0; i < s->n_workers; i++)
         worker_finish(s->workers[i]);
-    }
 }
 
 /* The stage that all workers have reached. */
@@ -269,9 +254,8 @@ static bool has_connections(const struct server *s)
     struct control_counts protocol;
     struct httpd_counts http = {.open = 0};
     control_counts(s->control, &protocol);
-    if (s->httpd != NULL) {
+    if (s->httpd != NULL)
         httpd_counts(s->httpd, &http);
-    }
     return protocol.open + http.open > 0;
 }
 
@@ -288,9 +272,8 @@ static void see_off(struct server *s)
         handover_say(x->fd, "over");
         s->is_leaving = s->node != NULL && cluster_abdicate(node_cluster(s->node), on_abdicated, s);
         control_finish(s->control);
-        if (s->httpd != NULL) {
+        if (s->httpd != NULL)
             httpd_finish(s->httpd);
-        }
         return;
     }
     bool is_done = x->is_over && workers_stage(s) == WORKER_IS_DONE && !has_connections(s) && !s->is_leaving;
@@ -306,18 +289,16 @@ static void on_gone(struct server *s)
 {
     struct successor *x = &s->successor;
     part(s);
-    if (x->stage == SUCCESSOR_SERVES) {
+    if (x->stage == SUCCESSOR_SERVES)
         return; /* there is no way back */
-    }
     log_event(LOG_LEVEL_WARN, "not_replaced", "pid", LOG_NUM(x->pid), "why",
               "the new process has ended before it could serve", NULL);
     if (x->stage == SUCCESSOR_READS) {
         x->stage = SUCCESSOR_FAILED;
         return;
     }
-    if (x->stage == SUCCESSOR_WAITS) {
+    if (x->stage == SUCCESSOR_WAITS)
         server_pause(s, false);
-    }
     x->stage = SUCCESSOR_NONE;
     ev_io_start(s->loop, &x->on_connect);
 }
@@ -327,9 +308,8 @@ static void on_message(struct ev_loop *loop, struct ev_io *io, int events)
     struct server *s = io->data;
     struct handover_message m;
     int rc = handover_receive(io->fd, &m);
-    if (rc == ERR_MORE) {
+    if (rc == ERR_MORE)
         return;
-    }
     if (rc != 0) {
         on_gone(s);
     } else if (s->successor.stage == SUCCESSOR_STARTS && strcmp(m.text, "give") == 0) {
@@ -345,9 +325,8 @@ static void on_connect(struct ev_loop *loop, struct ev_io *io, int events)
     struct server *s = io->data;
     struct successor *x = &s->successor;
     x->fd = handover_accept(io->fd, &x->pid);
-    if (x->fd < 0) {
+    if (x->fd < 0)
         return;
-    }
     ev_io_stop(loop, io); /* one at a time */
     const char *why = obstacle(x->pid);
     if (why != NULL) {
@@ -359,9 +338,8 @@ static void on_connect(struct ev_loop *loop, struct ev_io *io, int events)
     x->end_ms = turn_time(s->turn)->mono_ms + TAKE_MS;
     ev_io_set(&x->on_message, x->fd, EV_READ);
     ev_io_start(loop, &x->on_message);
-    if (greet(s) != 0) {
+    if (greet(s) != 0)
         refuse(s, "the sockets could not be sent");
-    }
 }
 
 /* The loop hears of its end. */
@@ -381,14 +359,12 @@ void successor_turn(struct server *s)
     end_late(&s->successor, turn_time(s->turn)->mono_ms);
     switch (s->successor.stage) {
     case SUCCESSOR_WAITS:
-        if (is_settled(s)) {
+        if (is_settled(s))
             give(s);
-        }
         break;
     case SUCCESSOR_FAILED:
-        if (s->node != NULL || core_is_settled(s->core)) {
+        if (s->node != NULL || core_is_settled(s->core))
             take_back(s);
-        }
         break;
     case SUCCESSOR_SERVES:
         see_off(s);
@@ -419,15 +395,12 @@ void successor_await(struct server *s)
 void successor_stop(struct server *s)
 {
     struct successor *x = &s->successor;
-    if (x->on_connect.data == NULL) {
+    if (x->on_connect.data == NULL)
         return;
-    }
     ev_io_stop(s->loop, &x->on_connect);
-    if (x->on_connect.fd >= 0) {
+    if (x->on_connect.fd >= 0)
         close(x->on_connect.fd);
-    }
-    if (x->stage == SUCCESSOR_READS && s->end == SERVER_IS_TOLD) {
+    if (x->stage == SUCCESSOR_READS && s->end == SERVER_IS_TOLD)
         (void)kill(x->pid, SIGTERM); /* it has all that it needs, and would go on: the service is to end */
-    }
     part(s);
 }

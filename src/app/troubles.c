@@ -1,6 +1,6 @@
-/* What can go wrong with the registry itself: a store that does not take writes, etcd that does not answer (app/node_speaker.c says who
- * tells that), a node that is gone, a certificate near its end. Only the server sees all of it, and looks now and then: whatever
- * changes gives it a turn. */
+/* What can go wrong with the registry itself: a store that does not take writes, etcd that does not answer
+ * (app/node_speaker.c says who tells that), a node that is gone, a certificate near its end. Only the server sees all
+ * of it, and looks now and then: whatever changes gives it a turn. */
 #include "config.h" /* _GNU_SOURCE */
 
 #include "app/troubles.h"
@@ -12,7 +12,7 @@
 #include "base/clock.h"
 #include "io/tls.h"
 
-#define LOOK_MS     100 /* between two looks, however many turns there are */
+#define LOOK_MS     100                /* between two looks, however many turns there are */
 #define READ_MS     (12 * 3600 * 1000) /* certificates */
 #define CERT_MAX    (1024 * 1024)
 #define ENDS_US     (UINT64_C(14) * 24 * 3600 * 1000000) /* whoever renews certificates by itself does it earlier */
@@ -40,8 +40,8 @@ static void look_at_space(struct server *s)
     uint64_t scarce = s->first->config->etcd.quota / 100 * CLUSTER_SCARCE_PERCENT;
     for (size_t i = 0; why[0] == '\0' && cluster_member_at(node_cluster(s->node), i, &m); i++) {
         if ((uint64_t)m.db_bytes >= scarce) {
-            snprintf(why, sizeof(why), "%s has used %d %% of its quota; at 100 %% it takes no writes: `etcdctl defrag`", m.endpoint,
-                     CLUSTER_SCARCE_PERCENT);
+            snprintf(why, sizeof(why), "%s has used %d %% of its quota; at 100 %% it takes no writes: `etcdctl defrag`",
+                     m.endpoint, CLUSTER_SCARCE_PERCENT);
         }
     }
     const struct condition x = {.subject = "space of etcd",
@@ -81,9 +81,8 @@ static void look_at_cluster(struct server *s)
 static void look_at_certificate(struct server *s, const char *subject, uint64_t ends_us)
 {
     char why[64], date[CLOCK_TEXT_MAX];
-    if (ends_us == 0) {
+    if (ends_us == 0)
         return;
-    }
     snprintf(why, sizeof(why), "it ends at %s", clock_format(ends_us, CLOCK_ISO, date));
     tell(s, subject, SEVERITY_WARNING, turn_time(s->turn)->wall_us + ENDS_US > ends_us ? why : NULL);
 }
@@ -109,15 +108,13 @@ void troubles_turn(struct server *s)
     struct troubles *x = &s->notifying.troubles;
     uint64_t now_ms = turn_time(s->turn)->mono_ms;
     x->is_behind = now_ms < x->look_ms;
-    if (x->is_behind) {
+    if (x->is_behind)
         return;
-    }
     x->look_ms = now_ms + LOOK_MS;
-    if (s->node != NULL) {
+    if (s->node != NULL)
         look_at_cluster(s);
-    } else {
+    else
         look_at_store(s);
-    }
     if (now_ms >= x->read_ms) {
         x->read_ms = now_ms + READ_MS;
         look_at_certificates(s);

@@ -7,7 +7,7 @@
 
 struct server;
 
-struct troubles { /* times are mono_ms */
+struct troubles {          /* times are mono_ms */
     uint64_t look_ms;      /* not before */
     bool is_behind;        /* there was a turn since */
     uint64_t read_ms;      /* when certificates are read again */

@@ -1,5 +1,5 @@
-/* Bytes as they lie somewhere, with anything behind them: whole blocks are taken from there, the last one from a copy. The
- * result is hash_padded's. */
+/* Bytes as they lie somewhere, with anything behind them: whole blocks are taken from there, the last one from a copy.
+ * The result is hash_padded's. */
 #include "base/hash.h"
 
 static uint64_t load64(const uint8_t *p)

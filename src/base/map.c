@@ -2,8 +2,8 @@
  * allocation that can fail is the bucket array, where failing to grow just means longer chains.
  *
  * It grows by linear hashing (Litwin 1980): each insert that finds the map full adds one bucket and moves to it what
- * belongs there from one other, so no insert ever touches more than a chain, however many entries there are. With
- * 2^k <= n_buckets < 2^(k+1), hash bits up to k choose among the buckets that there are; those that are still to come are
+ * belongs there from one other, so no insert ever touches more than a chain, however many entries there are. With 2^k
+ * <= n_buckets < 2^(k+1), hash bits up to k choose among the buckets that there are; those that are still to come are
  * bucket i - 2^k for the time being:
  *
  *     n_buckets = 6       0   1   2   3   4   5   (6)  (7)      3 bits of the hash

@@ -53,12 +53,12 @@ bool wheel_is_armed(const struct wheel_entry *e);
 /* Arms, or moves an armed entry. A deadline at or before the latest pop's time fires at the next pop. */
 void wheel_arm(struct wheel *w, struct wheel_entry *e, uint64_t deadline_ms);
 void wheel_disarm(struct wheel *w, struct wheel_entry *e); /* harmless when not armed */
-/* An entry that is due at `now_ms`, disarmed; NULL when there is none or when it has moved so many that others should have
- * their turn: wheel_next_ms tells. Entries come in no promised order. */
+/* An entry that is due at `now_ms`, disarmed; NULL when there is none or when it has moved so many that others should
+ * have their turn: wheel_next_ms tells. Entries come in no promised order. */
 struct wheel_entry *wheel_pop(struct wheel *w, uint64_t now_ms);
-/* When to pop again: 0 if an entry is due already or a slot is being spread, UINT64_MAX if nothing is armed; otherwise not
- * later than the moment at which the next entry fires, and after the time of the latest pop if that returned NULL. It may
- * be earlier than the
+/* When to pop again: 0 if an entry is due already or a slot is being spread, UINT64_MAX if nothing is armed; otherwise
+ * not later than the moment at which the next entry fires, and after the time of the latest pop if that returned NULL.
+ * It may be earlier than the
  * entry (a slot to be spread): pop, and ask again. */
 uint64_t wheel_next_ms(const struct wheel *w);
 

@@ -25,19 +25,17 @@ void args_init(struct args *a, int argc, char **argv, const struct arg_row *own)
 
 static const struct arg_row *find_name(const struct arg_row *rows, const char *name, size_t len)
 {
-    for (; rows != NULL && rows->key != 0; rows++) {
+    for (; rows != NULL && rows->key != 0; rows++)
         if (strlen(rows->name) == len && memcmp(rows->name, name, len) == 0)
             return rows;
-    }
     return NULL;
 }
 
 static const struct arg_row *find_letter(const struct arg_row *rows, char letter)
 {
-    for (; rows != NULL && rows->key != 0; rows++) {
+    for (; rows != NULL && rows->key != 0; rows++)
         if (rows->letter == letter)
             return rows;
-    }
     return NULL;
 }
 

@@ -1,5 +1,5 @@
-/* How long to wait before a lost server is tried again: 100 ms, twice as long each time up to 5 s, and half of it by lot, so
- * that a thousand clients of a restarted server do not come at once. */
+/* How long to wait before a lost server is tried again: 100 ms, twice as long each time up to 5 s, and half of it by
+ * lot, so that a thousand clients of a restarted server do not come at once. */
 #ifndef CLI_BACKOFF_H
 #define CLI_BACKOFF_H
 

@@ -331,12 +331,11 @@ static void names_sort(struct names *names)
     size_t kept = 0;
     if (names->n > 0)
         qsort(names->items, names->n, sizeof(*names->items), compare_names);
-    for (size_t i = 0; i < names->n; i++) {
+    for (size_t i = 0; i < names->n; i++)
         if (kept > 0 && compare_names(&names->items[kept - 1], &names->items[i]) == 0)
             free(names->items[i]);
         else
             names->items[kept++] = names->items[i];
-    }
     names->n = kept;
 }
 

@@ -295,7 +295,8 @@ static const char *hint_at_port(const struct client *c, const char *server)
     bool has_port = colon != NULL && strchr(server, '/') == NULL && (strchr(server, ':') == colon || colon[-1] == ']');
     bool is_usual = !has_port || strcmp(colon + 1, CLIENT_DEFAULT_PORT) == 0;
     bool has_spoken = c->source.end > 0;
-    return is_usual || has_spoken ? "" : "; is that its port for registrations, " CLIENT_DEFAULT_PORT " unless changed?";
+    return is_usual || has_spoken ? ""
+                                  : "; is that its port for registrations, " CLIENT_DEFAULT_PORT " unless changed?";
 }
 
 static int call_failed(struct client *c, int rc, const struct err *why, struct err *e)

@@ -15,8 +15,9 @@
 #define CLIENT_HURRY_MS       250 /* enough for a server that lives; one that does not keeps nobody */
 
 struct client_options {
-    const char *server; /* host:port, [v6]:port, host, unix:/path or /path; or several of them, the nodes of a cluster,
-                           with commas; borrowed */
+    /* host:port, [v6]:port, host, unix:/path or /path; or several of them, the nodes of a cluster, with commas;
+     * borrowed */
+    const char *server;
     const char *password_file; /* NULL: none; borrowed */
     uint32_t timeout_ms;       /* for connecting, whatever the number of servers, and for each reply */
     int hurry_fd;              /* once this is readable, waits end within CLIENT_HURRY_MS; -1: none */

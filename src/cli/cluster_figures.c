@@ -114,8 +114,7 @@ static void warn_member(const struct cluster_figures *f, const char *member, voi
     long long used = figure_number(member, "db_bytes");
     figure_text(member, "endpoint", name);
     if (figure_text(member, "failing", failing)[0] != '\0')
-        snprintf(text, sizeof(text), "etcd %s does not answer (`systemctl start etcd` on its host): %s", name,
-                 failing);
+        snprintf(text, sizeof(text), "etcd %s does not answer (`systemctl start etcd` on its host): %s", name, failing);
     else if (figure_number(member, "no_space") != 0)
         snprintf(text, sizeof(text),
                  "etcd %s takes no writes, its quota is used up: compact, `etcdctl defrag`, `etcdctl alarm disarm`",

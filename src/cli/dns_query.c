@@ -209,18 +209,16 @@ bool dns_response_has(struct dns_response *r, const char *type)
 {
     char found[TYPE_MAX], value[VALUE_MAX];
     const char *at = strstr(buf_cstr(&r->text), ";; ANSWER SECTION:");
-    while (at != NULL && read_record(at = next_line(at), found, value)) {
+    while (at != NULL && read_record(at = next_line(at), found, value))
         if (strcmp(found, type) == 0)
             return true;
-    }
     return false;
 }
 
 void dns_response_addresses(struct dns_response *r, struct buf *out)
 {
     char type[TYPE_MAX], value[VALUE_MAX];
-    for (const char *at = buf_cstr(&r->text); *at != '\0'; at = next_line(at)) {
+    for (const char *at = buf_cstr(&r->text); *at != '\0'; at = next_line(at))
         if (read_record(at, type, value) && (strcmp(type, "A") == 0 || strcmp(type, "AAAA") == 0))
             buf_printf(out, "%s\n", value);
-    }
 }

@@ -67,10 +67,9 @@ static bool has_name(char *line, const char *name)
 {
     char *rest = NULL;
     line[strcspn(line, "#\n")] = '\0';
-    for (char *word = strtok_r(line, " \t", &rest); (word = strtok_r(NULL, " \t", &rest)) != NULL;) {
+    for (char *word = strtok_r(line, " \t", &rest); (word = strtok_r(NULL, " \t", &rest)) != NULL;)
         if (strcasecmp(word, name) == 0)
             return true;
-    }
     return false;
 }
 
@@ -105,9 +104,9 @@ static void advise_program(struct doctor *d, const char *server)
             return;
         }
     }
-    buf_printf(
-        &d->advice, "Let the program that answers there ask %s port %s for %s: `rollcall doctor --snippet PROGRAM`.\n",
-        d->address, d->port, d->domain);
+    buf_printf(&d->advice,
+               "Let the program that answers there ask %s port %s for %s: `rollcall doctor --snippet PROGRAM`.\n",
+               d->address, d->port, d->domain);
 }
 
 void doctor_find_upstreams(struct doctor *d, char out[DOCTOR_LISTEN_MAX])
@@ -161,11 +160,10 @@ static void advise_for(struct doctor *d, const char *server, const struct err *w
 void doctor_advise_search(struct doctor *d)
 {
     if (strcmp(d->resolv.servers[0], RESOLVED_STUB) == 0)
-        buf_printf(
-            &d->advice,
-            "# File: /etc/systemd/resolved.conf.d/zz-rollcall.conf\n# Then: systemctl restart systemd-resolved\n"
-            "# in place of Domains=~%s\nDomains=%s\n",
-            d->domain, d->domain);
+        buf_printf(&d->advice,
+                   "# File: /etc/systemd/resolved.conf.d/zz-rollcall.conf\n# Then: systemctl restart systemd-resolved\n"
+                   "# in place of Domains=~%s\nDomains=%s\n",
+                   d->domain, d->domain);
     else if (d->resolv.is_of_networkmanager)
         doctor_advise(d, "networkmanager");
     else
@@ -220,10 +218,9 @@ static bool keeps_hosts(const struct doctor *d)
     char text[DOCTOR_FILE_MAX], word[8], *rest = NULL;
     bool keeps = false;
     (void)doctor_read(d, "/etc/nscd.conf", text);
-    for (char *line = strtok_r(text, "\n", &rest); line != NULL; line = strtok_r(NULL, "\n", &rest)) {
+    for (char *line = strtok_r(text, "\n", &rest); line != NULL; line = strtok_r(NULL, "\n", &rest))
         if (sscanf(line, " enable-cache hosts %7s", word) == 1)
             keeps = strcmp(word, "yes") == 0;
-    }
     return keeps;
 }
 

@@ -27,10 +27,9 @@ static _Noreturn void look_up(const char *name, int fd)
     int failure = getaddrinfo(name, NULL, &hints, &found);
     if (failure != 0)
         dprintf(fd, "!%s\n", gai_strerror(failure));
-    for (const struct addrinfo *at = found; at != NULL; at = at->ai_next) {
+    for (const struct addrinfo *at = found; at != NULL; at = at->ai_next)
         if (getnameinfo(at->ai_addr, at->ai_addrlen, text, sizeof(text), NULL, 0, NI_NUMERICHOST) == 0)
             dprintf(fd, "%s\n", text);
-    }
     _exit(0);
 }
 
@@ -104,7 +103,8 @@ static void add_addresses(const struct reply *r, struct buf *out)
         add_addresses(&r->items[i], out);
 }
 
-/* Clients of other regions are told of other instances, and a resolver between may be one of them: whoever is served will do. */
+/* Clients of other regions are told of other instances, and a resolver between may be one of them: whoever is served
+ * will do. */
 static void add_served(const struct doctor *d, struct buf *known)
 {
     static const char *const fields[] = {"address", "resolved", "region_addresses"};
@@ -119,7 +119,8 @@ static void add_served(const struct doctor *d, struct buf *known)
     if (client_open(&c, NULL) == 0 &&
         client_call(&c, (const char *const[]){"LIST", dot != NULL ? dot + 1 : name}, 2, &list, NULL) == 0) {
         for (size_t i = 0; list.type == REPLY_LIST && i < list.n; i++)
-            for (size_t k = 0; reply_field_number(&list.items[i], "served", 0) != 0 && k < sizeof(fields) / sizeof(fields[0]); k++)
+            for (size_t k = 0;
+                 reply_field_number(&list.items[i], "served", 0) != 0 && k < sizeof(fields) / sizeof(fields[0]); k++)
                 add_addresses(reply_field(&list.items[i], fields[k]), known);
         reply_fini(&list);
     }

@@ -159,7 +159,7 @@ static void say_unreachable(struct doctor *d, const struct err *e)
         doctor_say(d, DOCTOR_WARNING, "%s; but one answers DNS on %s", e->text, d->address);
     } else {
         buf_printf(&d->advice, "# Then: systemctl start rollcalld || journalctl -u rollcalld -n 20\n"
-                      "If it runs on another host: rollcall doctor --dns ADDRESS, its address for DNS.\n");
+                               "If it runs on another host: rollcall doctor --dns ADDRESS, its address for DNS.\n");
         doctor_say(d, DOCTOR_WRONG, "%s", e->text);
         check_port(d);
     }
@@ -263,9 +263,8 @@ static void say_not_forwarded(struct doctor *d, struct dns_response *r)
         doctor_advise_allow(d, "forward", "local, ");
     } else if (code == EDE_NOT_AUTHORITATIVE) {
         doctor_advise_config(d, "reload");
-        buf_printf(
-            &d->advice,
-            "# ADDRESS: the name server that your network has for everybody\n[forward]\nupstreams = ADDRESS\n");
+        buf_printf(&d->advice,
+                   "# ADDRESS: the name server that your network has for everybody\n[forward]\nupstreams = ADDRESS\n");
     } else {
         say_not_told(d, reason);
         return;

@@ -32,10 +32,9 @@ static bool has_tag(const struct description *d, const char *tag)
 {
     char wanted[TAG_MAX + 1], other[TAG_MAX + 1];
     label_fold(tag, wanted);
-    for (size_t i = 0; i < d->n_tags; i++) {
+    for (size_t i = 0; i < d->n_tags; i++)
         if (strcmp(label_fold(d->more->tags[i], other), wanted) == 0)
             return true;
-    }
     return false;
 }
 
@@ -43,8 +42,7 @@ static bool is_wanted(void *arg, const struct catalog_instance *i)
 {
     const struct writing *w = arg;
     const struct export *x = w->x;
-    return (x->is_all || x->format->is_whole || i->is_served) &&
-           (x->tag == NULL || has_tag(i->desc, x->tag)) &&
+    return (x->is_all || x->format->is_whole || i->is_served) && (x->tag == NULL || has_tag(i->desc, x->tag)) &&
            (x->options.port == NULL || format_port(i->desc, x->options.port) != 0);
 }
 
@@ -123,7 +121,8 @@ static void say_outcome(const struct writing *w, bool is_written)
 static bool has_enough(const struct writing *w)
 {
     if (w->x->wants_any && w->run.n_instances == 0) {
-        (void)cli_fail(CLI_TOO_FEW, "%s: nobody is registered", w->x->path != NULL ? "the file stays as it is" : "no backup");
+        (void)cli_fail(CLI_TOO_FEW, "%s: nobody is registered",
+                       w->x->path != NULL ? "the file stays as it is" : "no backup");
         return false;
     }
     for (size_t i = 0; i < w->x->n_minimums; i++) {

@@ -33,7 +33,7 @@ struct export
     size_t n_minimums;
     bool wants_any;    /* write nothing if nobody is registered, in whatever state */
     uint64_t expected; /* instances, for the progress; 0: none is shown */
-    char **command; /* what to run when the file has another text, ends with NULL; NULL: nothing */
+    char **command;    /* what to run when the file has another text, ends with NULL; NULL: nothing */
     bool is_watch;
     uint32_t interval_ms;
     struct buf warned; /* the warnings that were said last: they are said once, */

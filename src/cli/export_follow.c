@@ -2,8 +2,8 @@
  *
  * The happy path: one connection watches from the revision that INFO tells, so that no snapshot is sent; another reads
  * the registry and writes the file. A change makes the file old; it is written again when the interval since the last
- * time is over, once for all changes until then. A guard that ends, and a service that a reload adds, change no instance:
- * INFO shows them, and is asked when nothing happens.
+ * time is over, once for all changes until then. A guard that ends, and a service that a reload adds, change no
+ * instance: INFO shows them, and is asked when nothing happens.
  *
  * What can go wrong: the server goes, or does not even answer INFO. Then the file stays, the connection is made again
  * after a pause that grows, and the file is written anew, since changes may have been missed.
@@ -36,7 +36,7 @@ struct follower {
     struct backoff backoff;
     int signal_fd;
     uint64_t written_ms; /* clock_mono_ms of the last time the file was written, or tried */
-    bool is_old; /* something has changed since */
+    bool is_old;         /* something has changed since */
     bool was_failed;
     bool has_ended; /* a signal has come */
 };

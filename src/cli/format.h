@@ -17,7 +17,7 @@ struct format_options {
     const char *ns;     /* likewise */
     uint32_t ttl_s;
     const char *backup; /* services: the note of a backup, as JSON; NULL: it is none */
-    const char *port; /* a named port in place of the instance's own; NULL: that */
+    const char *port;   /* a named port in place of the instance's own; NULL: that */
 };
 
 /* One file while it is written. `out` may be emptied between calls. */

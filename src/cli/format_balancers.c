@@ -56,8 +56,9 @@ static void haproxy_service(struct format_run *f, const struct catalog_service *
         const struct description *d = s->instances[i].desc;
         bool is_served = s->instances[i].is_served, is_backup = d->priority > lowest;
         buf_printf(f->out, "    server %s %s weight %u check%s%s\n", d->id,
-                   format_endpoint(d, format_port(d, f->options->port), endpoint), haproxy_weight(d->weight, weights[is_backup]),
-                   is_backup ? " backup" : "", is_served ? "" : " disabled");
+                   format_endpoint(d, format_port(d, f->options->port), endpoint),
+                   haproxy_weight(d->weight, weights[is_backup]), is_backup ? " backup" : "",
+                   is_served ? "" : " disabled");
         f->n_instances++;
     }
 }

@@ -36,10 +36,9 @@ static void write_addresses(struct format_run *f, const char *owner, const struc
         n_texts += (is_v6 ? format_v6(members[i], texts[n_texts]) : format_v4(members[i], texts[n_texts])) != NULL;
     if (n_texts > 0)
         qsort(texts, n_texts, sizeof(*texts), compare_texts);
-    for (size_t i = 0; i < n_texts; i++) {
+    for (size_t i = 0; i < n_texts; i++)
         if (i == 0 || strcmp(texts[i], texts[i - 1]) != 0)
             buf_printf(f->out, "%s\tIN\t%s\t%s\n", owner, is_v6 ? "AAAA" : "A", texts[i]);
-    }
     f->has_underscore |= n_texts > 0 && strchr(owner, '_') != NULL;
     free(texts);
 }

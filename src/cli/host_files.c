@@ -38,10 +38,9 @@ static void set_search(struct resolv_conf *r, char **rest)
 
 static void set_options(struct resolv_conf *r, char **rest)
 {
-    for (char *word; (word = strtok_r(NULL, BLANKS, rest)) != NULL;) {
+    for (char *word; (word = strtok_r(NULL, BLANKS, rest)) != NULL;)
         if (strncmp(word, "ndots:", 6) == 0)
             r->ndots = (unsigned)strtoul(word + 6, NULL, 10);
-    }
 }
 
 void resolv_conf_read(char *text, struct resolv_conf *out)

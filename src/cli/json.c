@@ -65,7 +65,8 @@ static void write_fields(struct json *j, const struct reply *map)
         if (name->type != REPLY_TEXT)
             continue;
         json_name(j, name->text);
-        if (value->type == REPLY_LIST && (strcmp(name->text, "meta") == 0 || strcmp(name->text, "region_addresses") == 0))
+        if (value->type == REPLY_LIST &&
+            (strcmp(name->text, "meta") == 0 || strcmp(name->text, "region_addresses") == 0))
             write_fields(j, value);
         else if (value->type == REPLY_LIST && strcmp(name->text, "checks") == 0)
             write_each(j, value, write_fields);

@@ -2,10 +2,10 @@
  *
  * The happy path: one connection; REGISTER once, RENEW at a third of the lease, so that two may be lost. What can go
  * wrong: the lease is gone (-NOLEASE: the server was restarted, or somebody deregistered us), then we register again;
- * the server cannot be reached, then we try again after a pause that grows; it has no room for us now (-UNAVAILABLE, -LIMIT),
- * likewise. Of several servers, the nodes of a cluster, each such failure is followed by an attempt at the next one,
- * and none has more than a third of the lease to answer. Every other refusal will not change by itself, and is the
- * caller's to report. */
+ * the server cannot be reached, then we try again after a pause that grows; it has no room for us now (-UNAVAILABLE,
+ * -LIMIT), likewise. Of several servers, the nodes of a cluster, each such failure is followed by an attempt at the
+ * next one, and none has more than a third of the lease to answer. Every other refusal will not change by itself, and
+ * is the caller's to report. */
 #include "cli/keeper.h"
 
 #include <stdio.h>

@@ -99,10 +99,9 @@ void output_drop(struct output *o)
 
 static void blank(char *piece, size_t at, size_t len, const struct output_stamp *stamp)
 {
-    for (size_t i = 0; stamp != NULL && i < len; i++) {
+    for (size_t i = 0; stamp != NULL && i < len; i++)
         if (at + i >= stamp->at && at + i < stamp->at + (size_t)stamp->width)
             piece[i] = ' ';
-    }
 }
 
 /* True if both have the same text, but for the stamp. */
@@ -190,10 +189,9 @@ static int print(struct output *o, struct err *e)
 {
     char piece[PIECE];
     rewind(o->file);
-    for (size_t n; (n = fread(piece, 1, PIECE, o->file)) > 0;) {
+    for (size_t n; (n = fread(piece, 1, PIECE, o->file)) > 0;)
         if (fwrite(piece, 1, n, stdout) != n)
             return fail(o, "write", e);
-    }
     return fflush(stdout) == 0 && !ferror(o->file) ? 0 : fail(o, "write", e);
 }
 

@@ -70,10 +70,9 @@ static void take_answers(struct reply **ours, size_t n, struct reply *theirs, co
 
 static bool owns_some(struct reply *const *ours, size_t n, const char *node)
 {
-    for (size_t i = 0; i < n; i++) {
+    for (size_t i = 0; i < n; i++)
         if (strcmp(owner_of(ours[i]), node) == 0)
             return true;
-    }
     return false;
 }
 
@@ -125,12 +124,11 @@ static void ask_nodes(const struct cli *cli, const char *service, const struct c
         const char *node = f->nodes.items[i];
         figure_text(node, "name", name);
         figure_text(node, "address", address);
-        if (figure_number(node, "self") != 0) {
+        if (figure_number(node, "self") != 0)
             for (size_t k = 0; k < list->n; k++)
                 set_owner(ours[k], name); /* which the others have already */
-        } else if (figure_number(node, "live") != 0 && owns_some(ours, list->n, name)) {
+        else if (figure_number(node, "live") != 0 && owns_some(ours, list->n, name))
             ask_node(cli, service, address, name, ours, list->n);
-        }
     }
     free(ours);
 }

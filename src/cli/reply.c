@@ -217,10 +217,9 @@ bool reply_is_unavailable(const struct reply *r)
 
 const struct reply *reply_field(const struct reply *map, const char *name)
 {
-    for (size_t i = 0; map != NULL && i + 1 < map->n; i += 2) {
+    for (size_t i = 0; map != NULL && i + 1 < map->n; i += 2)
         if (map->items[i].type == REPLY_TEXT && strcmp(map->items[i].text, name) == 0)
             return &map->items[i + 1];
-    }
     return NULL;
 }
 

@@ -14,14 +14,15 @@
 
 /* True if stdout is a terminal and NO_COLOR is not set (https://no-color.org). */
 bool screen_has_color(void);
-/* The escape that begins the colour of an instance's state, a check's status or a change's kind, which may be followed by
- * a blank and more; "" if it has none. */
+/* The escape that begins the colour of an instance's state, a check's status or a change's kind, which may be followed
+ * by a blank and more; "" if it has none. */
 const char *screen_color(const char *word);
 #define SCREEN_PLAIN "\x1b[0m"
 
 /* Appends `text` with control bytes as '?'; text that is not UTF-8 likewise. */
 void screen_text(struct buf *out, const char *text);
-/* "10.0.0.5:80", "[2001:db8::1]:80", of an address with both, as the protocol has it, "10.0.0.5:80,[2001:db8::1]:80". */
+/* "10.0.0.5:80", "[2001:db8::1]:80", of an address with both, as the protocol has it,
+ * "10.0.0.5:80,[2001:db8::1]:80". */
 void screen_endpoint(struct buf *out, const char *address, int64_t port);
 
 /* Local time: "12:00:01", with the date "2026-12-19 12:00:01". */

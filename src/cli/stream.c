@@ -1,4 +1,5 @@
-/* If the server no longer has what came since (it was restarted, or too much has happened), it sends what is there now. */
+/* If the server no longer has what came since (it was restarted, or too much has happened), it sends what is there
+ * now. */
 #include "cli/stream.h"
 
 #include <inttypes.h>

@@ -1,4 +1,5 @@
-/* What WATCH streams, for as long as it takes: a connection that is lost is made again, and goes on behind the last frame. */
+/* What WATCH streams, for as long as it takes: a connection that is lost is made again, and goes on behind the last
+ * frame. */
 #ifndef CLI_STREAM_H
 #define CLI_STREAM_H
 

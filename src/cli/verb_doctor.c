@@ -124,7 +124,7 @@ static int read_command_line(struct doctor *d, struct cli *cli, struct args *a, 
 {
     const struct arg_row *row;
     int status = CLI_OK;
-    while (status == CLI_OK && (row = cli_next(cli, a)) != NULL) {
+    while (status == CLI_OK && (row = cli_next(cli, a)) != NULL)
         if (row->key == KEY_ROOT)
             d->root = a->value;
         else if (row->key == KEY_SNIPPET)
@@ -133,7 +133,6 @@ static int read_command_line(struct doctor *d, struct cli *cli, struct args *a, 
             status = take_name(cli, a->value, d->domain);
         else if (!doctor_split_address(a->value, strlen(a->value), d->address, d->port))
             status = cli_usage(cli, "--dns \"%s\" should be an address, with or without a port", a->value);
-    }
     if (status == CLI_OK)
         status = cli_words(cli, a, 0, 1);
     if (status == CLI_OK && d->root[0] != '\0' && access(d->root, X_OK) != 0)

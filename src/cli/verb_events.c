@@ -22,11 +22,13 @@ const struct arg_row events_options[] = {
 static void write_text(const struct reply *e, struct buf *out)
 {
     char text[DURATION_TEXT_MAX];
-    const char *service = reply_field_text(e, "service", ""), *id = reply_field_text(e, "id", ""), *why = reply_field_text(e, "why", "");
+    const char *service = reply_field_text(e, "service", ""), *id = reply_field_text(e, "id", ""),
+               *why = reply_field_text(e, "why", "");
     const char *event = reply_field_text(e, "event", "?"), *color = screen_has_color() ? screen_color(event) : "";
     int64_t lasted_ms = reply_field_number(e, "lasted_ms", -1);
     screen_time(out, reply_field_number(e, "time_us", 0), true);
-    buf_printf(out, "  %-8s  %s%-8s%s  ", reply_field_text(e, "severity", "?"), color, event, color[0] != '\0' ? SCREEN_PLAIN : "");
+    buf_printf(out, "  %-8s  %s%-8s%s  ", reply_field_text(e, "severity", "?"), color, event,
+               color[0] != '\0' ? SCREEN_PLAIN : "");
     screen_text(out, service);
     buf_puts(out, service[0] != '\0' && id[0] != '\0' ? " " : "");
     screen_text(out, id);
@@ -71,11 +73,13 @@ int verb_events(struct cli *cli, struct args *a)
     if (status != CLI_OK)
         return status;
     const char *service = a->n_words > 0 ? a->words[0] : NULL;
-    const char *const words[] = {"EVENTS", service != NULL ? service : "COUNT", service != NULL ? "COUNT" : count, count};
+    const char *const words[] = {"EVENTS", service != NULL ? service : "COUNT", service != NULL ? "COUNT" : count,
+                                 count};
     status = cli_ask(cli, words, service != NULL ? 4 : 3, REPLY_LIST, &r);
     if (status != CLI_OK)
         return status;
-    struct stream s = {.cli = cli, .words = {"WATCH", service != NULL ? service : "*", "EVENTS"}, .n_words = 3, .show = show};
+    struct stream s = {
+        .cli = cli, .words = {"WATCH", service != NULL ? service : "*", "EVENTS"}, .n_words = 3, .show = show};
     if (r.n > 0)
         snprintf(s.from, sizeof(s.from), "%lld", (long long)reply_field_number(&r.items[r.n - 1], "number", 0));
     status = print(cli, r.items, r.n);

@@ -149,10 +149,9 @@ static int read_words(struct export *x, struct args *a)
 {
     size_t n = a->dashes >= 0 ? (size_t)a->dashes : (size_t)a->n_words;
     struct err e = {.code = 0};
-    for (size_t i = 0; i < n; i++) {
+    for (size_t i = 0; i < n; i++)
         if (service_name_check(a->words[i], &e) != 0)
             return cli_usage(x->cli, "%s", e.text);
-    }
     x->names = (const char *const *)a->words;
     x->n_names = n;
     if (a->dashes < 0)
@@ -175,10 +174,9 @@ static int check_options(struct export *x, unsigned given)
     } rows[] = {{1U << KEY_DOMAIN, FORMAT_TAKES_DOMAIN, "--domain"},
                 {1U << KEY_NS | 1U << KEY_ZONE_TTL, FORMAT_TAKES_ZONE, "--ns and --zone-ttl"},
                 {1U << KEY_PORT, FORMAT_TAKES_PORT, "--port"}};
-    for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
+    for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++)
         if ((given & rows[i].keys) != 0 && (x->format->takes & rows[i].takes) == 0)
             return cli_usage(x->cli, "%s: not with --format %s", rows[i].names, x->format->name);
-    }
     if (x->is_watch && x->path == NULL)
         return cli_usage(x->cli, "--watch needs --output FILE");
     if ((given & 1U << KEY_INTERVAL) != 0 && !x->is_watch)
@@ -191,10 +189,9 @@ static int check_options(struct export *x, unsigned given)
 /* A server that was just started with nobody registered yet is no reason to empty a file that others live by. */
 static void want_one(struct export *x)
 {
-    for (size_t i = 0; i < x->n_minimums; i++) {
+    for (size_t i = 0; i < x->n_minimums; i++)
         if (x->minimums[i].service == NULL)
             return;
-    }
     if (x->n_minimums < EXPORT_MINIMUMS_MAX)
         x->minimums[x->n_minimums++] = (struct export_minimum){NULL, 1};
 }

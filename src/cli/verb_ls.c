@@ -210,7 +210,8 @@ static void write_regions(const struct reply *regions, struct buf *out)
         buf_reset(&shares);
         by = reply_field(r, "answered_by");
         for (size_t k = 0; by != NULL && k + 1 < by->n; k += 2)
-            buf_printf(&shares, "%s%s %lld%%", k > 0 ? ", " : "", by->items[k].text, (long long)by->items[k + 1].number);
+            buf_printf(&shares, "%s%s %lld%%", k > 0 ? ", " : "", by->items[k].text,
+                       (long long)by->items[k + 1].number);
         screen_cell(&t, reply_field_text(r, "region", "?"));
         screen_cell_number(&t, reply_field_number(r, "served", 0));
         screen_cell_number(&t, reply_field_number(r, "registered", 0));
@@ -259,7 +260,8 @@ static void write_instances(const struct reply *list, const struct reply *region
     write_regions(regions, out);
 }
 
-static void write_one(const struct cli *cli, const char *service, const struct reply *list, bool is_cluster, struct buf *out)
+static void write_one(const struct cli *cli, const char *service, const struct reply *list, bool is_cluster,
+                      struct buf *out)
 {
     struct reply regions;
     ask_regions(cli, service, &regions);

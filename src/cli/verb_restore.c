@@ -71,14 +71,13 @@ static int choose(struct restore *r)
     r->gone.items = calloc(file->n + 1, sizeof(*file->items));
     if (r->gone.items == NULL)
         return cli_fail(CLI_REFUSED, "out of memory");
-    for (size_t i = 0; i < file->n; i++) {
+    for (size_t i = 0; i < file->n; i++)
         if (file->items[i].line == 0)
             description_unref(file->items[i].desc);
         else if (leaves)
             r->gone.items[r->gone.n++] = file->items[i];
         else
             file->items[kept++] = file->items[i];
-    }
     file->n = kept;
     return CLI_OK;
 }

@@ -88,10 +88,9 @@ static int read_options(struct run *r, struct args *a)
 {
     const struct arg_row *row;
     a->stops_at_word = true;
-    while ((row = cli_next(r->cli, a)) != NULL) {
+    while ((row = cli_next(r->cli, a)) != NULL)
         if (take_option(r, row, a->value) != CLI_OK)
             return CLI_USAGE;
-    }
     if (a->failed)
         return CLI_USAGE;
     if (r->registration.service == NULL || r->registration.port == NULL)
@@ -177,7 +176,8 @@ static int wait_for_port(struct run *r)
             return cli_fail(CLI_REFUSED, "nothing accepts connections on %s port %s; the program is ended",
                             r->registration.address, r->registration.port);
         if (clock_mono_ms() >= tell_ms) {
-            fprintf(stderr, "rollcall: waiting for %s port %s to open\n", r->registration.address, r->registration.port);
+            fprintf(stderr, "rollcall: waiting for %s port %s to open\n", r->registration.address,
+                    r->registration.port);
             tell_ms = UINT64_MAX;
         }
         take_signal(r, signals_wait(clock_mono_ms() + PROBE_EVERY_MS));

@@ -69,7 +69,8 @@ int verb_silence(struct cli *cli, struct args *a)
         return status;
     if (a->n_words == 1)
         return cli_usage(cli, "for how long?");
-    const char *const words[] = {"SILENCE", a->n_words > 0 ? a->words[0] : NULL, a->n_words > 0 ? a->words[1] : NULL, note};
+    const char *const words[] = {"SILENCE", a->n_words > 0 ? a->words[0] : NULL, a->n_words > 0 ? a->words[1] : NULL,
+                                 note};
     status = cli_ask(cli, words, a->n_words > 0 ? 4 : 1, a->n_words > 0 ? REPLY_TEXT : REPLY_LIST, &r);
     if (status != CLI_OK)
         return status;

@@ -84,12 +84,11 @@ static void write_info(char *text, bool is_json, struct buf *out)
     cluster_figures_init(&p.cluster);
     if (is_json)
         json_open(&p.json, NULL, '{');
-    for (char *line = strtok_r(text, "\r\n", &rest); line != NULL; line = strtok_r(NULL, "\r\n", &rest)) {
+    for (char *line = strtok_r(text, "\r\n", &rest); line != NULL; line = strtok_r(NULL, "\r\n", &rest))
         if (line[0] == '#')
             begin_section(&p, line + 1 + strspn(line + 1, " "));
         else
             write_line(&p, line);
-    }
     end_section(&p);
     if (is_json)
         json_line_end(&p.json);

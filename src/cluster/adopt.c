@@ -1,10 +1,10 @@
 /* Instances that nobody keeps (rule 7): their owner has no node key any more.
  *
  * The happy path: each live node looks through them in rounds of ROUND_MS and takes those for which it comes first by
- * rendezvous hashing over the live nodes; in a further round also those for which it comes next, so that whoever fails to
- * is not waited for. As long as that one goes on taking others it is: two that write the same instances are slower than
- * one. Taking is told to the registry (NEWS_ORPHANED), which puts the instance with this node as owner; the compare lets
- * one of them win. Only some are on their way at a time, so that other writes do not wait behind them.
+ * rendezvous hashing over the live nodes; in a further round also those for which it comes next, so that whoever fails
+ * to is not waited for. As long as that one goes on taking others it is: two that write the same instances are slower
+ * than one. Taking is told to the registry (NEWS_ORPHANED), which puts the instance with this node as owner; the
+ * compare lets one of them win. Only some are on their way at a time, so that other writes do not wait behind them.
  *
  * What can go wrong: etcd was restored from a backup, and lacks what was registered since. Its owner takes it anew,
  * likewise. What is not there after two sessions is gone. */
@@ -14,12 +14,12 @@
 
 #include "base/hash.h"
 
-#define ROUND_MS 1000
-#define FULL_MS  4000 /* etcd had no space: so long nothing is taken over, which would be refused */
-#define AHEAD    1000 /* ops on their way at most */
-#define SLICE    5000 /* keys looked at in a turn */
+#define ROUND_MS  1000
+#define FULL_MS   4000 /* etcd had no space: so long nothing is taken over, which would be refused */
+#define AHEAD     1000 /* ops on their way at most */
+#define SLICE     5000 /* keys looked at in a turn */
 #define DRAW_MS   20   /* between two that are taken from a live node */
-#define DRAW_LOOK 100 /* keys, for one that was imported */
+#define DRAW_LOOK 100  /* keys, for one that was imported */
 
 static uint64_t weight(const struct node *n, const char *path, size_t len)
 {
@@ -63,8 +63,8 @@ static bool is_first(const struct cluster *c, const struct node *owner, const ch
     return true;
 }
 
-/* Renewals even the shares out (nodes.c), but nobody renews what the leader registers for keys of others. So the other nodes
- * take some of it, one at a time: each is a write. */
+/* Renewals even the shares out (nodes.c), but nobody renews what the leader registers for keys of others. So the other
+ * nodes take some of it, one at a time: each is a write. */
 static void draw(struct cluster *c, struct node *n)
 {
     if (!node_has_too_many(c, n) || !is_due(c, c->draw_ms))

@@ -1,11 +1,11 @@
-/* One node of a cluster: the store that several nodes share, on top of etcd. Pure: no clock, socket or thread; etcd and the other nodes
- * are tables of functions (etcd.h, peers.h), so that whole clusters run on virtual time in one process.
+/* One node of a cluster: the store that several nodes share, on top of etcd. Pure: no clock, socket or thread; etcd and
+ * the other nodes are tables of functions (etcd.h, peers.h), so that whole clusters run on virtual time in one process.
  *
  *     registry ──► submit: ops, gathered for a turn ──► one transaction, each op a nested one with its own compare ──► etcd
  *     registry ◄── poll: NEWS_DONE, NEWS_COPIED, in the order of etcd's revisions ◄── one watch of the whole prefix ◄───┘
  *
- * The watch alone decides what is visible and in which order; the answer to a transaction matters only when there is none from the
- * watch. So a write is acknowledged when etcd has committed it and this node serves it.
+ * The watch alone decides what is visible and in which order; the answer to a transaction matters only when there is
+ * none from the watch. So a write is acknowledged when etcd has committed it and this node serves it.
  *
  * Keys, below the prefix (values: record.h):
  *     instances/SERVICE/ID   folded names; owner, registration, state. No etcd lease
@@ -15,11 +15,13 @@
  *     epoch                  where public revisions begin
  *     kept/KEY               what a node must go on with beside the registry (store_vtable.keep)
  *
- * Public revisions: offset + 128 x (etcd's revision) + the place of the change in its transaction: the same on all nodes, and unique.
- * When etcd was replaced or restored, the first node that sees it raises the offset, so that they never go back.
+ * Public revisions: offset + 128 x (etcd's revision) + the place of the change in its transaction: the same on all
+ * nodes, and unique. When etcd was replaced or restored, the first node that sees it raises the offset, so that they
+ * never go back.
  *
- * The rules that make leases safe (session, freshness, adoption, undecided writes) stand above the functions that hold them; all of
- * them are checked by tests/sim, which runs clusters on virtual time with everything late, lost, cut and killed. */
+ * The rules that make leases safe (session, freshness, adoption, undecided writes) stand above the functions that hold
+ * them; all of them are checked by tests/sim, which runs clusters on virtual time with everything late, lost, cut and
+ * killed. */
 #ifndef CLUSTER_CLUSTER_H
 #define CLUSTER_CLUSTER_H
 
@@ -34,15 +36,15 @@
 struct cluster;
 
 struct cluster_options {
-    const char *prefix;  /* "/rollcall/" */
-    const char *node;    /* name of this one, unique in the cluster */
-    const char *address; /* where other nodes reach its protocol */
+    const char *prefix;    /* "/rollcall/" */
+    const char *node;      /* name of this one, unique in the cluster */
+    const char *address;   /* where other nodes reach its protocol */
     uint32_t session_ms;   /* S: whole seconds, 2 at least: etcd's leases know no less */
     uint32_t freshness_ms; /* H: a view older than this promises nothing */
     uint32_t stale_ms;     /* answers of a view that is older are marked as stale; 0: never */
     uint32_t compact_ms;   /* the leader compacts what is older; 0: it does not */
     uint32_t uneven; /* who has so many instances more than another node, and half as many again, loses some to it */
-    uint64_t seed;         /* tokens, incarnations and jitter; other ones in each process */
+    uint64_t seed;   /* tokens, incarnations and jitter; other ones in each process */
 };
 
 struct cluster_parts { /* borrowed for the cluster's life */
@@ -50,31 +52,34 @@ struct cluster_parts { /* borrowed for the cluster's life */
     struct peers *peers;
     void (*wake)(void *); /* there is news to poll */
     void *wake_arg;
-    void (*log)(void *arg, int level, const char *event, const char *what, const char *why); /* enum log_level; NULL: none */
+    /* enum log_level; NULL: none */
+    void (*log)(void *arg, int level, const char *event, const char *what, const char *why);
     void *log_arg;
-    /* A value that is kept beside the registry has changed, maybe by this node; len 0: it is gone. ERR_NOMEM: it is told again. NULL: none */
+    /* A value that is kept beside the registry has changed, maybe by this node; len 0: it is gone. ERR_NOMEM: it is
+     * told again. NULL: none */
     kept_visit *kept;
     void *kept_arg;
 };
 
 /* ERR_NOMEM, ERR_BADARG (a name or prefix that cannot be). Nothing is sent before the first cluster_begin. */
-int cluster_new(const struct cluster_options *o, const struct cluster_parts *parts, struct cluster **out, struct err *e) MUST_CHECK;
-/* NULL is allowed. After the registry, before etcd and the peers: the watch is cancelled. Calls on their way have ended by then, or their
- * `done` is never called. */
+int cluster_new(const struct cluster_options *o, const struct cluster_parts *parts, struct cluster **out,
+                struct err *e) MUST_CHECK;
+/* NULL is allowed. After the registry, before etcd and the peers: the watch is cancelled. Calls on their way have ended
+ * by then, or their `done` is never called. */
 void cluster_free(struct cluster *c);
 
 /* The store, for the core: is_shared; open, close and load are not used. */
 extern const struct store_vtable store_cluster;
 struct store *cluster_store(struct cluster *c);
 
-/* At the beginning of each turn, before any request is looked at; then poll, which tells whether this node may still promise
- * anything. `boot_ms`: a clock that counts suspended time, too (clock_mono_ms). */
+/* At the beginning of each turn, before any request is looked at; then poll, which tells whether this node may still
+ * promise anything. `boot_ms`: a clock that counts suspended time, too (clock_mono_ms). */
 void cluster_begin(struct cluster *c, uint64_t boot_ms, uint64_t wall_us);
 /* When cluster_begin has work without an event, on that clock. */
 uint64_t cluster_next_ms(const struct cluster *c);
 
-/* At the end of a turn, before its replies: it has taken so long that the view with which it began is too old by now to promise
- * anything. `boot_ms`: that clock, read again. */
+/* At the end of a turn, before its replies: it has taken so long that the view with which it began is too old by now to
+ * promise anything. `boot_ms`: that clock, read again. */
 bool cluster_is_outrun(const struct cluster *c, uint64_t boot_ms);
 
 /* True once the first copy is complete: from then on there is something to answer. */
@@ -88,10 +93,11 @@ bool cluster_is_superseded(const struct cluster *c);
 /* Another process that had taken this node's name has ended: it is this one's again. Before cluster_begin hears of the
  * other. */
 void cluster_retake(struct cluster *c, uint64_t wall_us);
-/* Gives the session up, so that others take its instances over at once. `done` when etcd has heard it, or after a second. */
+/* Gives the session up, so that others take its instances over at once. `done` when etcd has heard it, or after a
+ * second. */
 void cluster_leave(struct cluster *c, void (*done)(void *arg), void *arg);
-/* Another process has this one's name, and there are no more turns: gives up the leader's place, which the session would keep.
- * False: it has none, and `done` is not called. */
+/* Another process has this one's name, and there are no more turns: gives up the leader's place, which the session
+ * would keep. False: it has none, and `done` is not called. */
 bool cluster_abdicate(struct cluster *c, etcd_txn_done *done, void *arg);
 
 /* ── for people ── */
@@ -104,12 +110,12 @@ struct cluster_node {
 
 struct cluster_status {
     bool is_fresh, is_stale;
-    bool is_full;             /* etcd refuses writes for lack of space: nothing can change, and what fails stays as it was */
-    uint64_t age_ms;          /* of the view; UINT64_MAX: etcd has confirmed none yet */
-    int64_t etcd_revision, lag; /* newest known, and how many the copy is behind it */
+    bool is_full;    /* etcd refuses writes for lack of space: nothing can change, and what fails stays as it was */
+    uint64_t age_ms; /* of the view; UINT64_MAX: etcd has confirmed none yet */
+    int64_t etcd_revision, lag;                          /* newest known, and how many the copy is behind it */
     uint64_t writes, transactions, overtaken, undecided; /* since the start */
     uint64_t passed, taken_over, adopted, copies, repaired;
-    const char *leader; /* NULL: none */
+    const char *leader;         /* NULL: none */
     char failing[ERR_TEXT_MAX]; /* why etcd does not answer at present; "": it does */
 };
 void cluster_status(const struct cluster *c, struct cluster_status *out);

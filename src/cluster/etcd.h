@@ -1,10 +1,12 @@
-/* etcd v3 as this program needs it: a table of functions, with plain structs in place of its protobuf messages. io/etcd_client.h
- * speaks to real members; tests/lib/etcd_model.h is one on virtual time. One test body runs against both.
+/* etcd v3 as this program needs it: a table of functions, with plain structs in place of its protobuf messages.
+ * io/etcd_client.h speaks to real members; tests/lib/etcd_model.h is one on virtual time. One test body runs against
+ * both.
  *
- * Every call is asynchronous. `done` is called once, from the loop, never from within the call; what it is given is valid until it
- * returns. A call that is not cancelled always ends: by its answer, or by ERR_UNAVAILABLE after timeout_ms. Then nobody knows whether a
- * write was done; only another read, or a write that compares, can tell. Likewise after ERR_LIMIT, at once: etcd's quota is used up, which it
- * also says of the write that did so. Control thread only. */
+ * Every call is asynchronous. `done` is called once, from the loop, never from within the call; what it is given is
+ * valid until it returns. A call that is not cancelled always ends: by its answer, or by ERR_UNAVAILABLE after
+ * timeout_ms. Then nobody knows whether a write was done; only another read, or a write that compares, can tell.
+ * Likewise after ERR_LIMIT, at once: etcd's quota is used up, which it also says of the write that did so. Control
+ * thread only. */
 #ifndef CLUSTER_ETCD_H
 #define CLUSTER_ETCD_H
 
@@ -40,9 +42,9 @@ struct etcd_range {
 };
 
 struct etcd_header {
-    uint64_t cluster;  /* id: another one, or a smaller revision, means that etcd was replaced or restored */
+    uint64_t cluster; /* id: another one, or a smaller revision, means that etcd was replaced or restored */
     uint64_t member;
-    int64_t revision;  /* of the store when it answered */
+    int64_t revision; /* of the store when it answered */
 };
 
 struct etcd_range_result {
@@ -53,8 +55,8 @@ struct etcd_range_result {
     bool more;
 };
 
-/* `code`: 0, ERR_UNAVAILABLE, ERR_NOAUTH, ERR_NOTFOUND (the revision is compacted), ERR_BADARG (etcd refuses the request as such). `why` is
- * for people, "" if code is 0. `result` is NULL unless code is 0. */
+/* `code`: 0, ERR_UNAVAILABLE, ERR_NOAUTH, ERR_NOTFOUND (the revision is compacted), ERR_BADARG (etcd refuses the
+ * request as such). `why` is for people, "" if code is 0. `result` is NULL unless code is 0. */
 typedef void etcd_range_done(void *arg, int code, const char *why, const struct etcd_range_result *result);
 
 /* ── writing ── */
@@ -123,8 +125,8 @@ struct etcd_watch {
 struct etcd_watch_handler {
     void *arg;
     void (*events)(void *arg, const struct etcd_header *header, const struct etcd_event *events, size_t n);
-    /* No more events will come. ERR_NOTFOUND: `from` is compacted; ERR_UNAVAILABLE: connection lost, no leader, silent. Not called after
-     * cancel. */
+    /* No more events will come. ERR_NOTFOUND: `from` is compacted; ERR_UNAVAILABLE: connection lost, no leader, silent.
+     * Not called after cancel. */
     void (*ended)(void *arg, int code, const char *why);
 };
 
@@ -145,13 +147,14 @@ struct etcd_status {
 typedef void etcd_status_done(void *arg, int code, const char *why, const struct etcd_status *status);
 typedef void etcd_done(void *arg, int code, const char *why);
 
-struct etcd;       /* each kind begins with `const struct etcd_vtable *vtable` */
+struct etcd; /* each kind begins with `const struct etcd_vtable *vtable` */
 struct etcd_watcher;
 
 struct etcd_vtable {
     void (*range)(struct etcd *e, const struct etcd_range *r, uint32_t timeout_ms, etcd_range_done *done, void *arg);
     void (*txn)(struct etcd *e, const struct etcd_txn *t, uint32_t timeout_ms, etcd_txn_done *done, void *arg);
-    /* NULL: no memory. Ends by `ended`, or by cancel, which may be called from within `events` and after `ended` must not be. */
+    /* NULL: no memory. Ends by `ended`, or by cancel, which may be called from within `events` and after `ended` must
+     * not be. */
     struct etcd_watcher *(*watch)(struct etcd *e, const struct etcd_watch *w, const struct etcd_watch_handler *h);
     void (*cancel)(struct etcd_watcher *w);
     void (*grant)(struct etcd *e, int64_t ttl_s, uint32_t timeout_ms, etcd_lease_done *done, void *arg);
@@ -166,8 +169,8 @@ struct etcd {
     const struct etcd_vtable *vtable;
 };
 
-/* The end of the range of all keys that begin with `prefix`: the prefix with its last byte raised by one. `end` has room for len;
- * returns its length. The last byte must not be 255. */
+/* The end of the range of all keys that begin with `prefix`: the prefix with its last byte raised by one. `end` has
+ * room for len; returns its length. The last byte must not be 255. */
 size_t etcd_prefix_end(const char *prefix, size_t len, char *end);
 
 #endif

@@ -47,11 +47,10 @@ static bool read_number(const char *text, uint64_t *out)
     size_t len = strnlen(text, DIGITS_MAX + 1);
     if (len == 0 || len > DIGITS_MAX)
         return false;
-    for (size_t i = 0; i < len; i++) {
+    for (size_t i = 0; i < len; i++)
         if (text[i] < '0' || text[i] > '9' || __builtin_mul_overflow(n, (uint64_t)10, &n) ||
             __builtin_add_overflow(n, (uint64_t)(text[i] - '0'), &n))
             return false;
-    }
     *out = n;
     return true;
 }
@@ -97,7 +96,7 @@ int fields_parse(const struct field *rows, size_t n, char *text, void *to, char 
 }
 
 int fields_parse_short(const struct field *rows, size_t n, const char *value, size_t len, char room[FIELDS_SHORT_MAX],
-                      void *to)
+                       void *to)
 {
     char *rest;
     if (len >= FIELDS_SHORT_MAX || (len > 0 && memchr(value, '\0', len) != NULL))

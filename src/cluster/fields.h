@@ -29,6 +29,6 @@ int fields_parse(const struct field *rows, size_t n, char *text, void *to, char 
 #define FIELDS_SHORT_MAX 1024
 /* The same for a value of less than FIELDS_SHORT_MAX bytes, copied to `room`: the texts point into that. */
 int fields_parse_short(const struct field *rows, size_t n, const char *value, size_t len, char room[FIELDS_SHORT_MAX],
-                      void *to) MUST_CHECK;
+                       void *to) MUST_CHECK;
 
 #endif

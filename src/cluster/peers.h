@@ -1,5 +1,5 @@
-/* How a node asks the owner of a lease. io/peers.h does so over kept connections of the rollcall protocol; the simulation by messages
- * on virtual time. */
+/* How a node asks the owner of a lease. io/peers.h does so over kept connections of the rollcall protocol; the
+ * simulation by messages on virtual time. */
 #ifndef CLUSTER_PEERS_H
 #define CLUSTER_PEERS_H
 
@@ -13,8 +13,9 @@
 struct peer_address {
     const char *node;    /* its name */
     const char *address; /* "10.0.0.5:5380", "[2001:db8::5]:5380" */
-    const char *token;   /* of that process. Who knows it can read etcd, and so may speak for a node; the answer to it is the
-                            asking node's own token, which proves the same of the other side */
+    /* of that process. Who knows it can read etcd, and so may speak for a node; the answer to it is the asking node's
+     * own token, which proves the same of the other side */
+    const char *token;
 };
 
 struct peer_question {
@@ -23,8 +24,8 @@ struct peer_question {
     const char *note; /* of the REPORT, or NULL */
 };
 
-/* `code`: 0; ERR_MOVED: that node is not the owner; ERR_UNAVAILABLE: it cannot be reached, or says so itself; else what it
- * replied, ERR_NOLEASE or ERR_BADARG, with its text. */
+/* `code`: 0; ERR_MOVED: that node is not the owner; ERR_UNAVAILABLE: it cannot be reached, or says so itself; else what
+ * it replied, ERR_NOLEASE or ERR_BADARG, with its text. */
 typedef void peer_done(void *arg, int code, uint32_t lease_ms, const char *text);
 
 struct peers; /* each kind begins with `const struct peers_vtable *vtable` */

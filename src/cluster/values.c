@@ -79,13 +79,15 @@ static void sent(void *arg, int code, const char *why, const struct etcd_txn_res
     retry_later(c, &v->retry);
 }
 
-/* The next ones that go together. Without the leader's place its own wait: it may come back. True: the leader's are among them. */
+/* The next ones that go together. Without the leader's place its own wait: it may come back. True: the leader's are
+ * among them. */
 static bool take(struct cluster *c, size_t *n)
 {
     struct values *v = &c->values;
     bool has_leaders = false;
     size_t bytes = 0;
-    for (struct list *at = v->unsaved.values.next, *next; at != &v->unsaved.values && *n < OPS_MAX && bytes < BYTES_MAX; at = next) {
+    for (struct list *at = v->unsaved.values.next, *next; at != &v->unsaved.values && *n < OPS_MAX && bytes < BYTES_MAX;
+         at = next) {
         struct kept_value *one = CONTAINER_OF(at, struct kept_value, link);
         next = at->next;
         if (!kept_is_by_all(one->key) && !cluster_is_leader(c))
@@ -105,7 +107,8 @@ void values_begin(struct cluster *c)
     struct etcd_op ops[OPS_MAX];
     size_t n = 0;
     int64_t fence = session_fence(c);
-    if (v->is_asking || list_is_empty(&v->unsaved.values) || fence == 0 || fence == v->doubted || !is_due(c, v->retry.at_ms))
+    if (v->is_asking || list_is_empty(&v->unsaved.values) || fence == 0 || fence == v->doubted ||
+        !is_due(c, v->retry.at_ms))
         return;
     bool has_leaders = take(c, &n);
     if (n == 0)

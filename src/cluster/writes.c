@@ -347,9 +347,8 @@ void writes_fenced(struct cluster *c)
     list_init(&again);
     while (!list_is_empty(&c->batches)) {
         struct batch *b = CONTAINER_OF(c->batches.next, struct batch, link);
-        for (struct list *at = b->writes.next; at != &b->writes; at = at->next) {
+        for (struct list *at = b->writes.next; at != &b->writes; at = at->next)
             CONTAINER_OF(at, struct write, item.link)->batch = NULL;
-        }
         list_splice(&again, &b->writes);
         decide(c, b);
     }

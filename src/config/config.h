@@ -1,5 +1,5 @@
-/* The configuration: one table of options (config/options.c) whose rows feed the parser, the sample file, the man page and
- * --help. A new option is one row and one field here. INI through inih. */
+/* The configuration: one table of options (config/options.c) whose rows feed the parser, the sample file, the man page
+ * and --help. A new option is one row and one field here. INI through inih. */
 #ifndef CONFIG_CONFIG_H
 #define CONFIG_CONFIG_H
 
@@ -14,17 +14,17 @@
 #include "registry/check_spec.h"
 #include "registry/registry.h"
 
-#define CONFIG_CPUS_MAX 1024 /* the kernel's cpu_set_t */
-#define CONFIG_LIST_MAX 32
-#define CONFIG_SUBNETS_MAX 256   /* of a region: as many as fit a line */
-#define CONFIG_HOST_MAX 255      /* bytes of a host's name */
-#define CONFIG_DOMAIN_MAX 120    /* bytes of a domain in wire form: room for ID.NAME before it */
-#define CONFIG_LINE_MAX 4096     /* bytes of one line; a longer one is refused */
-#define CONFIG_FILE_MAX 1048576  /* bytes of the file */
-#define CONFIG_SECTIONS_MAX 4096 /* sections */
-#define CONFIG_REGIONS_MAX 64
+#define CONFIG_CPUS_MAX        1024 /* the kernel's cpu_set_t */
+#define CONFIG_LIST_MAX        32
+#define CONFIG_SUBNETS_MAX     256     /* of a region: as many as fit a line */
+#define CONFIG_HOST_MAX        255     /* bytes of a host's name */
+#define CONFIG_DOMAIN_MAX      120     /* bytes of a domain in wire form: room for ID.NAME before it */
+#define CONFIG_LINE_MAX        4096    /* bytes of one line; a longer one is refused */
+#define CONFIG_FILE_MAX        1048576 /* bytes of the file */
+#define CONFIG_SECTIONS_MAX    4096    /* sections */
+#define CONFIG_REGIONS_MAX     64
 #define CONFIG_NOTIFY_NAME_MAX 63
-#define CONFIG_NOTIFY_MAX 64 /* sections [notify NAME]: one bit each in a word */
+#define CONFIG_NOTIFY_MAX      64 /* sections [notify NAME]: one bit each in a word */
 
 /* An address to listen on: `address:port`, `[v6]:port` or `unix:/path`. */
 struct config_listen {
@@ -42,13 +42,13 @@ struct config_network { /* "10.0.0.0/8" */
 };
 
 struct config_clients { /* "local, 10.0.0.0/8" */
-    bool has_local; /* loopback and the networks of this host */
+    bool has_local;     /* loopback and the networks of this host */
     struct config_network networks[CONFIG_LIST_MAX];
     size_t n;
 };
 
-struct config_upstream { /* "192.0.2.53", "[2001:db8::53]:5353", "dns.example.com", "/etc/resolv.conf" */
-    char file[128];          /* whose name servers are meant, in the form of resolv.conf(5); "": the host */
+struct config_upstream {              /* "192.0.2.53", "[2001:db8::53]:5353", "dns.example.com", "/etc/resolv.conf" */
+    char file[128];                   /* whose name servers are meant, in the form of resolv.conf(5); "": the host */
     char host[HOST_NAME_LEN_MAX + 1]; /* "": the address */
     bool is_v6;
     uint8_t address[16];
@@ -63,7 +63,7 @@ struct config_import { /* "skydns:/skydns", "plain:=user_service|video_service" 
     char where[256]; /* the beginning of the keys */
 };
 
-struct config_forward { /* [forward]; of [forward DOMAIN] only the first three and upstreams */
+struct config_forward {     /* [forward]; of [forward DOMAIN] only the first three and upstreams */
     struct dns_name domain; /* folded exact; the root for [forward] */
     struct dns_name as;     /* folded exact: what its upstreams call the domain; len 0: the same */
     bool is_cluster;        /* it lies in a domain of ours: another cluster has that part */
@@ -78,7 +78,7 @@ struct config_forward { /* [forward]; of [forward DOMAIN] only the first three a
 
 enum config_sandbox { CONFIG_SANDBOX_YES, CONFIG_SANDBOX_STRICT, CONFIG_SANDBOX_NO };
 
-struct config_clusters { /* "dc2.service.local, dc3.service.local" */
+struct config_clusters {                   /* "dc2.service.local, dc3.service.local" */
     struct dns_name domains[FAILOVER_MAX]; /* folded exact */
     size_t n;
 };
@@ -100,40 +100,38 @@ struct config_region { /* [region NAME]; names are folded */
 
 struct config_script { /* [script NAME]: the only commands a check can run */
     char name[CHECK_SCRIPT_NAME_MAX + 1];
-    char *command;   /* absolute path and arguments, split at blanks; no shell */
-    char *user;      /* NULL: the server's */
+    char *command; /* absolute path and arguments, split at blanks; no shell */
+    char *user;    /* NULL: the server's */
     uint32_t timeout_ms;
     uint32_t output_max;
 };
 
 enum config_notify_type { CONFIG_NOTIFY_MAIL, CONFIG_NOTIFY_WEBHOOK, CONFIG_NOTIFY_EXEC, CONFIG_NOTIFY_SYSLOG };
-enum config_notify_format {
-    CONFIG_FORMAT_JSON,
-    CONFIG_FORMAT_SLACK,
-    CONFIG_FORMAT_MATRIX,
-    CONFIG_FORMAT_ALERTMANAGER
-};
+enum config_notify_format { CONFIG_FORMAT_JSON, CONFIG_FORMAT_SLACK, CONFIG_FORMAT_MATRIX, CONFIG_FORMAT_ALERTMANAGER };
 
 struct config_notify { /* [notify NAME]; texts are NULL where nothing is given */
     char name[CONFIG_NOTIFY_NAME_MAX + 1];
     enum config_notify_type type;
-    char *url;    /* webhook */
+    char *url; /* webhook */
     enum config_notify_format format;
     char *server; /* mail: "smtp.example.com:587", "smtps://smtp.example.com"; NULL: this host. syslog: its socket */
     bool has_tls; /* of a mail server */
     char *to[CONFIG_LIST_MAX];
     size_t n_to;
     char *from;
-    char *user, *password, *password_file; /* of mail and webhook; with a file `password` is its first line (app/inputs.c) */
-    char *secret, *secret_file;            /* signs what a webhook gets; likewise */
-    char *ca_file;                         /* PEM; NULL: whom the system trusts */
-    char *command;                         /* exec: absolute path and arguments, split at blanks; no shell */
+    /* of mail and webhook; with a file `password` is its first line (app/inputs.c) */
+    char *user, *password, *password_file;
+    char *secret, *secret_file; /* signs what a webhook gets; likewise */
+    char *ca_file;              /* PEM; NULL: whom the system trusts */
+    char *command;              /* exec: absolute path and arguments, split at blanks; no shell */
     char *services[CONFIG_LIST_MAX], *tags[CONFIG_LIST_MAX]; /* names, and patterns with '*' */
     size_t n_services, n_tags;                               /* 0: all */
-    uint32_t events;   /* a bit for each of config_event_words */
-    unsigned severity; /* index of config_severity_words: the least one */
+    uint32_t events;                                         /* a bit for each of config_event_words */
+    unsigned severity;                                       /* index of config_severity_words: the least one */
     uint32_t group_ms, repeat_ms;
-    struct config_hours { uint16_t from, to; } quiet; /* minutes of the day, local time; the same: never */
+    struct config_hours {
+        uint16_t from, to;
+    } quiet; /* minutes of the day, local time; the same: never */
 };
 
 /* As an operator writes them, in the order of enum notice_kind and enum notice_severity; each ends with NULL. */
@@ -141,7 +139,7 @@ extern const char *const config_event_words[], *const config_severity_words[];
 
 struct config {
     struct {
-        unsigned workers; /* 0: as many as cpus, or as cores if there are none */
+        unsigned workers;               /* 0: as many as cpus, or as cores if there are none */
         uint16_t cpus[CONFIG_CPUS_MAX]; /* cpu_affinity, in its order, none twice */
         size_t n_cpus;                  /* 0: workers are not pinned */
         char *user, *state_dir, *log, *id;
@@ -159,7 +157,8 @@ struct config {
         uint8_t ns_v4[CONFIG_LIST_MAX][4], ns_v6[CONFIG_LIST_MAX][16];
         size_t n_ns_v4, n_ns_v6;
         uint32_t ttl_min_s, negative_ttl_s;
-        struct service_policy policy; /* ttl max_answers answer order on_empty protect_threshold protect_time failover */
+        /* ttl max_answers answer order on_empty protect_threshold protect_time failover */
+        struct service_policy policy;
         struct config_clusters failover;
         bool ra_always, chaos;
         uint32_t tcp_idle_ms;
@@ -179,10 +178,10 @@ struct config {
         char *services_address; /* of their instances that give none; NULL: they must */
         bool insecure;
         struct registry_options options;
-        uint32_t history;       /* changes kept for WATCH ... FROM */
-        uint32_t clients;       /* connections at most */
-        uint32_t line_max;      /* bytes of one inline line or one argument */
-        uint32_t output_max;    /* bytes waiting for a slow reader before it is dropped */
+        uint32_t history;    /* changes kept for WATCH ... FROM */
+        uint32_t clients;    /* connections at most */
+        uint32_t line_max;   /* bytes of one inline line or one argument */
+        uint32_t output_max; /* bytes waiting for a slow reader before it is dropped */
     } registry;
     struct {
         struct config_listen listen[CONFIG_LIST_MAX], tls_listen[CONFIG_LIST_MAX];
@@ -253,7 +252,8 @@ int config_parse(const char *text, size_t len, const char *label, const struct c
                  struct err *e) MUST_CHECK;
 void config_free(struct config *c); /* NULL is allowed */
 
-/* Names, as "section.key", of options that differ between the two but cannot be changed without a restart; comma-separated. */
+/* Names, as "section.key", of options that differ between the two but cannot be changed without a restart;
+ * comma-separated. */
 void config_fixed_changes(const struct config *now, const struct config *next, struct buf *out);
 
 /* The commented sample with every option; the OPTIONS section of rollcalld.conf(5) as mdoc. */

@@ -55,10 +55,9 @@ static void sample_section(struct buf *out, const struct section *s)
     buf_puts(out, "# ──\n");
     sample_paragraph(out, s->help);
     buf_printf(out, s->sample_name != NULL ? "#[%s %s]\n\n" : "[%s]\n\n", s->name, s->sample_name);
-    for (const struct option *row = option_table; row->section != NULL; row++) {
+    for (const struct option *row = option_table; row->section != NULL; row++)
         if (strcmp(row->section, s->name) == 0)
             sample_option(out, row);
-    }
 }
 
 void config_write_sample(struct buf *out)
@@ -133,10 +132,9 @@ static void man_section(struct buf *out, const struct section *s)
     buf_printf(out, ".Ss Section %s%s\n", s->name, s->sample_name != NULL ? " NAME" : "");
     man_text(out, s->help);
     buf_puts(out, ".Bl -tag -width Ds\n");
-    for (const struct option *row = option_table; row->section != NULL; row++) {
+    for (const struct option *row = option_table; row->section != NULL; row++)
         if (strcmp(row->section, s->name) == 0)
             man_option(out, row);
-    }
     buf_puts(out, ".El\n");
 }
 

@@ -51,10 +51,9 @@ void draft_fini(struct draft *d)
 
 const struct draft_section *draft_section(const struct draft *d, const char *name)
 {
-    for (size_t i = 0; i < d->n_sections; i++) {
+    for (size_t i = 0; i < d->n_sections; i++)
         if (d->sections[i]->name == NULL && strcmp(d->sections[i]->section->name, name) == 0)
             return d->sections[i];
-    }
     return NULL;
 }
 
@@ -99,8 +98,8 @@ static int word_check(const char *name, size_t max, const char *whose, struct er
     size_t len = strspn(name, "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_.");
     if (name[len] == '\0' && len <= max)
         return 0;
-    return err_set(e, ERR_BADARG, "\"%.70s\" should be %s name: 1 to %zu letters, digits, '-', '_' and '.'", name, whose,
-                   max);
+    return err_set(e, ERR_BADARG, "\"%.70s\" should be %s name: 1 to %zu letters, digits, '-', '_' and '.'", name,
+                   whose, max);
 }
 
 static int section_name_check(const struct section *s, const char *name, struct err *e)
@@ -207,8 +206,7 @@ static int unknown_key(const struct draft_section *s, const char *key, struct er
 }
 
 /* Line 0 is an override, which replaces what is there. */
-static int setting_put(struct draft_section *s, const char *key, const char *value, unsigned line,
-                       struct err *e)
+static int setting_put(struct draft_section *s, const char *key, const char *value, unsigned line, struct err *e)
 {
     size_t i = 0;
     while (i < s->n_rows && strcmp(s->rows[i].key, key) != 0)
@@ -263,10 +261,9 @@ static int line_check(const char *line, size_t len, size_t most, struct err *e)
 {
     if (len > most)
         return err_set(e, ERR_BADARG, "the line has %zu bytes, at most %zu are allowed", len, most);
-    for (size_t i = 0; i < len; i++) {
+    for (size_t i = 0; i < len; i++)
         if (((unsigned char)line[i] < ' ' && line[i] != '\t') || line[i] == 0x7f)
             return err_set(e, ERR_BADARG, "byte %zu of the line is a control character", i + 1);
-    }
     return 0;
 }
 

@@ -117,7 +117,8 @@ static int domain_set(const struct option *row, const char *value, void *base, s
     struct dns_name *name = option_field(row, base);
     memset(name, 0, sizeof(*name));
     int rc = value[0] != '\0' ? domain_parse(value, name, e) : 0;
-    return rc == 0 && name->len == 1 ? err_set(e, ERR_BADARG, "\"%.40s\" should be a domain, as service.local", value) : rc;
+    return rc == 0 && name->len == 1 ? err_set(e, ERR_BADARG, "\"%.40s\" should be a domain, as service.local", value)
+                                     : rc;
 }
 
 static bool domain_is_equal(const struct option *row, const void *a, const void *b)

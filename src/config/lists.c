@@ -27,7 +27,8 @@ static int element_next(const char **at, char out[ELEMENT_MAX], struct err *e)
     return 0;
 }
 
-int option_list(const struct option *row, const char *value, void *base, option_each *each, size_t *count, struct err *e)
+int option_list(const struct option *row, const char *value, void *base, option_each *each, size_t *count,
+                struct err *e)
 {
     char element[ELEMENT_MAX];
     size_t n = 0, most = row->len_max != 0 ? row->len_max : CONFIG_LIST_MAX;
@@ -139,10 +140,9 @@ static int listen_each(const struct option *row, const char *element, size_t i, 
 {
     struct config_listen *list = option_field(row, base);
     int rc = config_listen_parse(element, &list[i], e);
-    for (size_t k = 0; rc == 0 && k < i; k++) {
+    for (size_t k = 0; rc == 0 && k < i; k++)
         if (listen_is_same(&list[k], &list[i]))
             rc = err_set(e, ERR_BADARG, "\"%.60s\" is there twice", element);
-    }
     return rc;
 }
 
@@ -284,10 +284,9 @@ static int files_set(const struct option *row, const char *value, void *base, st
 static bool files_is_equal(const struct option *row, const void *a, const void *b)
 {
     char *const *x = option_field_const(row, a), *const *y = option_field_const(row, b);
-    for (size_t i = 0; i < CONFIG_LIST_MAX; i++) {
+    for (size_t i = 0; i < CONFIG_LIST_MAX; i++)
         if ((x[i] == NULL) != (y[i] == NULL) || (x[i] != NULL && strcmp(x[i], y[i]) != 0))
             return false;
-    }
     return true;
 }
 
@@ -416,8 +415,8 @@ static int cpus_each(const struct option *row, const char *element, size_t i, vo
     const char *high_text = element[low_len] == '-' ? element + low_len + 1 : element;
     unsigned low, high;
     if (cpu_parse(element, low_len, &low) != 0 || cpu_parse(high_text, strlen(high_text), &high) != 0 || low > high)
-        return err_set(e, ERR_BADARG, "\"%.40s\" should be no, a processor or a range of them, as 0,2-5, up to %d", element,
-                       CONFIG_CPUS_MAX - 1);
+        return err_set(e, ERR_BADARG, "\"%.40s\" should be no, a processor or a range of them, as 0,2-5, up to %d",
+                       element, CONFIG_CPUS_MAX - 1);
     for (unsigned cpu = low; cpu <= high; cpu++) {
         int rc = cpu_add(base, cpu, e);
         if (rc != 0)

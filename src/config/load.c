@@ -118,8 +118,8 @@ static int forward_domain_load(const struct draft *d, const struct draft_section
     const struct option *upstreams = option_find("forward", "upstreams"), *as = option_find("forward", "as");
     if (strpbrk(s->name, "*/\"' ") != NULL)
         return draft_refuse(d, s, NULL, ERR_BADARG,
-                            "a domain is expected, as [forward corp.example]: all names below it are meant. Names of addresses are "
-                            "below 168.192.in-addr.arpa, and the like",
+                            "a domain is expected, as [forward corp.example]: all names below it are meant. Names of "
+                            "addresses are below 168.192.in-addr.arpa, and the like",
                             e);
     int rc = dns_name_parse(s->name, &f->domain, e);
     dns_name_fold_exact(&f->domain);
@@ -152,10 +152,11 @@ static int named_sections_load(const struct draft *d, struct config *c, struct e
     c->regions = calloc(count_sections(d, SECTION_REGION) + 1, sizeof(*c->regions));
     c->forward_domains = calloc(count_sections(d, SECTION_FORWARD) + 1, sizeof(*c->forward_domains));
     c->notify = calloc(count_sections(d, SECTION_NOTIFY) + 1, sizeof(*c->notify));
-    if (c->services == NULL || c->scripts == NULL || c->regions == NULL || c->forward_domains == NULL || c->notify == NULL)
+    if (c->services == NULL || c->scripts == NULL || c->regions == NULL || c->forward_domains == NULL ||
+        c->notify == NULL)
         return err_set(e, ERR_NOMEM, "out of memory");
     int rc = 0;
-    for (size_t i = 0; rc == 0 && i < d->n_sections; i++) {
+    for (size_t i = 0; rc == 0 && i < d->n_sections; i++)
         if (d->sections[i]->section->kind == SECTION_SERVICE)
             rc = service_load(d, d->sections[i], c, e);
         else if (d->sections[i]->section->kind == SECTION_SCRIPT)
@@ -166,7 +167,6 @@ static int named_sections_load(const struct draft *d, struct config *c, struct e
             rc = notify_load(d, d->sections[i], c, e);
         else if (d->sections[i]->section->kind == SECTION_FORWARD && d->sections[i]->name != NULL)
             rc = forward_domain_load(d, d->sections[i], c, e);
-    }
     return rc;
 }
 
@@ -276,20 +276,18 @@ int config_load(const struct config_source *src, struct config **out, struct err
 /* What the rows of one section own. */
 static void rows_clear(const char *section, void *base)
 {
-    for (const struct option *row = option_table; row->section != NULL; row++) {
+    for (const struct option *row = option_table; row->section != NULL; row++)
         if (row->type->clear != NULL && strcmp(row->section, section) == 0)
             row->type->clear(row, base);
-    }
 }
 
 void config_free(struct config *c)
 {
     if (c == NULL)
         return;
-    for (const struct section *s = section_table; s->name != NULL; s++) {
+    for (const struct section *s = section_table; s->name != NULL; s++)
         if (s->kind == SECTION_PLAIN)
             rows_clear(s->name, c);
-    }
     for (size_t i = 0; i < c->n_notify; i++)
         rows_clear("notify", &c->notify[i]);
     for (size_t i = 0; i < c->n_services; i++)

@@ -6,9 +6,8 @@
 #include "config/option.h"
 #include "config/verify.h"
 
-#define URL_CHARS \
-    "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-._~:/?#[]@!$&'()*+,;=%" /* RFC 3986 */
-#define DAY_MIN (24 * 60)
+#define URL_CHARS "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-._~:/?#[]@!$&'()*+,;=%" /* RFC 3986 */
+#define DAY_MIN   (24 * 60)
 
 const char *const config_event_words[] = {"critical", "expired", "flapping", "passing",  "gone",
                                           "empty",    "back",    "degraded", "restored", NULL},
@@ -103,7 +102,8 @@ static int server_set(const struct option *row, const char *value, void *base, s
     return option_text.set(row, value, base, e);
 }
 
-/* "ops@example.com", or "root" for a user of this host: nothing that could end a header, or be an option of sendmail. */
+/* "ops@example.com", or "root" for a user of this host: nothing that could end a header, or be an option of
+ * sendmail. */
 static int address_check(const char *text, struct err *e)
 {
     bool is_good = text[0] != '-';
@@ -142,9 +142,15 @@ static int refuse(const struct draft *d, const struct draft_section *s, const ch
 }
 
 /* A key that does nothing where it stands is a mistake: mostly the type is. */
-static int verify_keys(const struct draft *d, const struct draft_section *s, enum config_notify_type type, struct err *e)
+static int verify_keys(const struct draft *d, const struct draft_section *s, enum config_notify_type type,
+                       struct err *e)
 {
-    enum { MAIL = 1 << CONFIG_NOTIFY_MAIL, HOOK = 1 << CONFIG_NOTIFY_WEBHOOK, EXEC = 1 << CONFIG_NOTIFY_EXEC, LOG = 1 << CONFIG_NOTIFY_SYSLOG };
+    enum {
+        MAIL = 1 << CONFIG_NOTIFY_MAIL,
+        HOOK = 1 << CONFIG_NOTIFY_WEBHOOK,
+        EXEC = 1 << CONFIG_NOTIFY_EXEC,
+        LOG = 1 << CONFIG_NOTIFY_SYSLOG
+    };
     static const struct {
         const char *key;
         int types;
@@ -170,7 +176,8 @@ static int verify_keys(const struct draft *d, const struct draft_section *s, enu
     return 0;
 }
 
-static int verify_one(const struct draft *d, const struct draft_section *s, const struct config_notify *n, struct err *e)
+static int verify_one(const struct draft *d, const struct draft_section *s, const struct config_notify *n,
+                      struct err *e)
 {
     if (s->settings[option_find("notify", "type") - s->rows].value == NULL)
         return refuse(d, s, "type", "it must be given: mail, webhook, exec or syslog", e);
@@ -181,7 +188,8 @@ static int verify_one(const struct draft *d, const struct draft_section *s, cons
     if (n->type == CONFIG_NOTIFY_EXEC && n->command == NULL)
         return refuse(d, s, "command", "exec needs a program, as /usr/local/bin/page-somebody", e);
     if (n->server != NULL && (n->server[0] == '/') != (n->type == CONFIG_NOTIFY_SYSLOG))
-        return refuse(d, s, "server", "of mail it is a host, as smtp.example.com:587, and of syslog a socket, as /dev/log", e);
+        return refuse(d, s, "server",
+                      "of mail it is a host, as smtp.example.com:587, and of syslog a socket, as /dev/log", e);
     if (n->type == CONFIG_NOTIFY_MAIL && n->server != NULL && n->command != NULL)
         return refuse(d, s, "command", "server is there, too; which of them takes the mail?", e);
     if (n->user != NULL && n->password == NULL && n->password_file == NULL)
@@ -196,9 +204,8 @@ static int verify_one(const struct draft *d, const struct draft_section *s, cons
 int config_verify_notify(const struct draft *d, const struct config *c, struct err *e)
 {
     int rc = 0;
-    for (size_t i = 0, k = 0; rc == 0 && i < d->n_sections; i++) {
+    for (size_t i = 0, k = 0; rc == 0 && i < d->n_sections; i++)
         if (d->sections[i]->section->kind == SECTION_NOTIFY)
             rc = verify_one(d, d->sections[i], &c->notify[k++], e);
-    }
     return rc;
 }

@@ -27,16 +27,16 @@ struct option_type {
 struct option {
     const char *section, *key;
     const struct option_type *type;
-    size_t offset;                  /* of the field, in struct config or the struct of a named section */
-    size_t count_offset;            /* lists: of their size_t */
-    const char *value;              /* the default, as a file would have it */
-    const char *dev_value;          /* with --dev; NULL: the same */
-    uint64_t min, max;              /* counts: as they are; durations: ms; sizes: bytes; texts: at most `max` bytes */
-    size_t len_max;                 /* lists: elements at most; 0: CONFIG_LIST_MAX */
-    const char *const *words;       /* choices, in the order of their enum; ends with NULL */
-    const char *sample;             /* shown in the sample where the default is empty */
-    bool is_fixed;                  /* a reload cannot change it */
-    const char *help;               /* one paragraph of whole sentences, without mark-up */
+    size_t offset;            /* of the field, in struct config or the struct of a named section */
+    size_t count_offset;      /* lists: of their size_t */
+    const char *value;        /* the default, as a file would have it */
+    const char *dev_value;    /* with --dev; NULL: the same */
+    uint64_t min, max;        /* counts: as they are; durations: ms; sizes: bytes; texts: at most `max` bytes */
+    size_t len_max;           /* lists: elements at most; 0: CONFIG_LIST_MAX */
+    const char *const *words; /* choices, in the order of their enum; ends with NULL */
+    const char *sample;       /* shown in the sample where the default is empty */
+    bool is_fixed;            /* a reload cannot change it */
+    const char *help;         /* one paragraph of whole sentences, without mark-up */
 };
 
 enum section_kind {
@@ -66,7 +66,8 @@ void *option_base(const struct option *row, struct config *c);
 
 /* values.c */
 extern const struct option_type option_count, option_count16, option_duration, option_seconds, option_size,
-    option_size64, option_yesno, option_switch, option_choice, option_word, option_text, option_region, option_address, option_path;
+    option_size64, option_yesno, option_switch, option_choice, option_word, option_text, option_region, option_address,
+    option_path;
 /* "1 to 64", "1s to 24h", "no|yes"; "" where the row has no bounds. Returns out. */
 #define OPTION_BOUNDS_MAX 128
 char *option_bounds(const struct option *row, char out[OPTION_BOUNDS_MAX]);
@@ -79,10 +80,11 @@ int option_list(const struct option *row, const char *value, void *base, option_
                 struct err *e) MUST_CHECK;
 int option_network(const char *text, struct config_network *out, struct err *e) MUST_CHECK;
 int option_port(const char *text, uint16_t *out) MUST_CHECK; /* decimal digits only, 0 to 65535 */
-/* "etcd-1.example:2379", "[2001:db8::5]": how long the host is; the port stays as it was where there is none. ERR_BADARG. */
+/* "etcd-1.example:2379", "[2001:db8::5]": how long the host is; the port stays as it was where there is none.
+ * ERR_BADARG. */
 int option_host(const char *text, size_t *len, uint16_t *port) MUST_CHECK;
-extern const struct option_type option_cpus, option_listen, option_networks, option_domains, option_files, option_addresses,
-    option_hosts, option_texts, option_check, option_regions;
+extern const struct option_type option_cpus, option_listen, option_networks, option_domains, option_files,
+    option_addresses, option_hosts, option_texts, option_check, option_regions;
 
 /* forward.c */
 extern const struct option_type option_upstreams, option_clients, option_domain, option_clusters;

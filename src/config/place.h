@@ -16,7 +16,7 @@
 #include "base/err.h"
 
 struct place_text {
-    const char *label;    /* what the text is called in messages; borrowed, as the text is */
+    const char *label; /* what the text is called in messages; borrowed, as the text is */
     const char *text;
     struct buf *warnings; /* NULL: none are wanted */
     struct err *err;      /* where place_refuse writes; may be NULL */

@@ -28,14 +28,13 @@ static int read_named(struct service_reader *r, const struct place *p)
         return place_refuse(&r->text, p, ERR_BADARG, "a list of its instances is expected, as [\"10.0.0.5:8080\"]");
     int rc = 0;
     struct place_walk w = place_walk(p);
-    for (struct place one; rc == 0 && place_next(&w, &one);) {
+    for (struct place one; rc == 0 && place_next(&w, &one);)
         if (json_is_string(one.value))
             rc = reader_pair(r, &one, p->key);
         else if (json_is_object(one.value))
             rc = reader_object(r, &one, p->key);
         else
             rc = place_refuse(&r->text, &one, ERR_BADARG, "\"ADDRESS:PORT\" or an object is expected");
-    }
     return rc;
 }
 
@@ -75,7 +74,8 @@ static int read_time(struct service_reader *r, const struct place *p, void *into
 
 static int read_backup(struct service_reader *r, const struct place *p, void *into)
 {
-    static const struct field fields[] = {{"registry", read_registry, NULL}, {"time", read_time, NULL}, {NULL, NULL, NULL}};
+    static const struct field fields[] = {
+        {"registry", read_registry, NULL}, {"time", read_time, NULL}, {NULL, NULL, NULL}};
     static const struct field_table table = {"a backup", 1, fields};
     if (!json_is_object(p->value))
         return place_refuse(&r->text, p, ERR_BADARG, "{\"registry\": ID, \"time\": TIME} is expected");
@@ -85,12 +85,8 @@ static int read_backup(struct service_reader *r, const struct place *p, void *in
 #define INTO_SERVICE "put it into the service that it is for"
 
 static const struct field file_fields[] = {
-    {"service", read_service, NULL},
-    {"services", read_services, NULL},
-    {"backup", read_backup, NULL},
-    {"check", NULL, INTO_SERVICE},
-    {"checks", NULL, INTO_SERVICE},
-    {NULL, NULL, NULL},
+    {"service", read_service, NULL}, {"services", read_services, NULL}, {"backup", read_backup, NULL},
+    {"check", NULL, INTO_SERVICE},   {"checks", NULL, INTO_SERVICE},    {NULL, NULL, NULL},
 };
 static const struct field_table file_table = {"a service file", 0, file_fields};
 

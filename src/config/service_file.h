@@ -1,4 +1,5 @@
-/* Service files: what *.json in the folder of service files, and `rollcall import`, read. Pure: bytes in, descriptions out.
+/* Service files: what *.json in the folder of service files, and `rollcall import`, read. Pure: bytes in, descriptions
+ * out.
  *
  * Two forms, also both in one file: Consul's service definitions,
  *
@@ -27,13 +28,14 @@
 #define SERVICE_FILE_MAX (16 * 1024 * 1024) /* bytes of a file, unless the options say otherwise */
 
 struct service_file_options {
-    const char *label;                        /* what the file is called in messages: its name */
+    const char *label; /* what the file is called in messages: its name */
     const struct description_limits *limits;
-    size_t size_max;                          /* bytes of the file; 0: SERVICE_FILE_MAX */
-    const char *address;                      /* of definitions without one; NULL: there is none, they are errors */
-    const char *address_option;               /* where it would be given, for that error: "[registry] services_address" */
-    bool takes_leases; /* false: instances are permanent and never removed by a check; `lease` and `remove` are warnings */
-    uint32_t lease_default_ms;                /* of a definition without `lease`, where leases are taken; 0: permanent */
+    size_t size_max;            /* bytes of the file; 0: SERVICE_FILE_MAX */
+    const char *address;        /* of definitions without one; NULL: there is none, they are errors */
+    const char *address_option; /* where it would be given, for that error: "[registry] services_address" */
+    /* false: instances are permanent and never removed by a check; `lease` and `remove` are warnings */
+    bool takes_leases;
+    uint32_t lease_default_ms; /* of a definition without `lease`, where leases are taken; 0: permanent */
 };
 
 struct service_file_item {
@@ -55,9 +57,9 @@ struct service_file {
     struct service_file_backup backup;
 };
 
-/* Reads everything or nothing. ERR_BADARG and ERR_LIMIT with "LABEL:LINE: services[1].port: ..." and what would be right,
- * ERR_NOMEM. No two items have the same service and id. Each warning is a line of `warnings` (NULL: not wanted); one
- * about a key is given once for a file. */
+/* Reads everything or nothing. ERR_BADARG and ERR_LIMIT with "LABEL:LINE: services[1].port: ..." and what would be
+ * right, ERR_NOMEM. No two items have the same service and id. Each warning is a line of `warnings` (NULL: not wanted);
+ * one about a key is given once for a file. */
 int service_file_parse(const char *text, size_t len, const struct service_file_options *o, struct service_file *out,
                        struct buf *warnings, struct err *e) MUST_CHECK;
 void service_file_fini(struct service_file *f);

@@ -209,7 +209,8 @@ static int read_region_addresses(struct service_reader *r, const struct place *p
         return place_refuse(&r->text, p, ERR_BADARG, "{\"REGION\": \"ADDRESS\"} is expected");
     int rc = list_begin(r, p, &list);
     if (rc == 0)
-        rc = list_room(r, &d->lists[LIST_REGION_ADDRESSES], json_object_size(p->value), &values, sizeof(struct region_input));
+        rc = list_room(r, &d->lists[LIST_REGION_ADDRESSES], json_object_size(p->value), &values,
+                       sizeof(struct region_input));
     if (rc != 0)
         return rc;
     struct region_input *addresses = values;

@@ -18,7 +18,7 @@ void arena_fini(struct arena *a);
 
 /* ── a reading ── */
 
-#define FIELDS_MAX 64   /* rows of a table */
+#define FIELDS_MAX   64 /* rows of a table */
 #define FIELD_TABLES 3
 
 struct service_reader {
@@ -26,8 +26,8 @@ struct service_reader {
     const struct service_file_options *options;
     struct arena arena;
     struct service_file *file;
-    size_t cap;                     /* of file->items */
-    uint64_t warned[FIELD_TABLES];  /* bits of the rows that were warned about */
+    size_t cap;                    /* of file->items */
+    uint64_t warned[FIELD_TABLES]; /* bits of the rows that were warned about */
     bool warned_remove;
 };
 
@@ -39,12 +39,13 @@ struct field {
     const char *refusal; /* without `read`: what to do instead; NULL: the key means nothing here, which is a warning */
 };
 struct field_table {
-    const char *what; /* "a service" */
-    unsigned number;  /* in service_reader.warned */
+    const char *what;         /* "a service" */
+    unsigned number;          /* in service_reader.warned */
     const struct field *rows; /* ends with a NULL key */
 };
 /* Reads each member of an object that is set to something. */
-int fields_read(struct service_reader *r, const struct place *object, const struct field_table *table, void *into) MUST_CHECK;
+int fields_read(struct service_reader *r, const struct place *object, const struct field_table *table,
+                void *into) MUST_CHECK;
 
 int reader_nomem(struct service_reader *r);
 /* A text, or a refusal that says so. */

@@ -232,7 +232,8 @@ static int text_replace(const struct option *row, const char *value, void *base)
 static int text_set(const struct option *row, const char *value, void *base, struct err *e)
 {
     if (strlen(value) > row->max)
-        return err_set(e, ERR_BADARG, "\"%.40s...\" is too long: at most %llu bytes", value, (unsigned long long)row->max);
+        return err_set(e, ERR_BADARG, "\"%.40s...\" is too long: at most %llu bytes", value,
+                       (unsigned long long)row->max);
     return text_replace(row, value, base);
 }
 

@@ -90,7 +90,8 @@ static int verify_forward(const struct draft *d, const struct config *c, struct 
 {
     char why[ERR_TEXT_MAX], domain[DNS_NAME_TEXT_MAX];
     if (!c->forward.allow.has_local && c->forward.allow.n == 0)
-        return refuse(d, "forward", "allow", "somebody must be allowed, as local; to forward nothing set upstreams = no", e);
+        return refuse(d, "forward", "allow",
+                      "somebody must be allowed, as local; to forward nothing set upstreams = no", e);
     if (c->forward.as.len != 0)
         return refuse(d, "forward", "as", "belongs into a section like [forward dc2.service.local]", e);
     for (size_t i = 0, k = 0; i < d->n_sections; i++) {
@@ -127,13 +128,15 @@ static int region_check(const struct config *c, const char *name, char why[ERR_T
         nearest_offer(&near, c->regions[i].name);
     }
     const char *best = nearest_best(&near);
-    snprintf(why, ERR_TEXT_MAX, best != NULL ? "there is no section [region %s]; did you mean %s?" : "there is no section [region %s]",
+    snprintf(why, ERR_TEXT_MAX,
+             best != NULL ? "there is no section [region %s]; did you mean %s?" : "there is no section [region %s]",
              name, best);
     return ERR_BADARG;
 }
 
 /* The region before this one that has the same subnet; NULL: none. */
-static const struct config_region *region_with(const struct config *c, size_t before, const struct config_network *subnet)
+static const struct config_region *region_with(const struct config *c, size_t before,
+                                               const struct config_network *subnet)
 {
     for (size_t i = 0; i < before; i++)
         for (size_t k = 0; k < c->regions[i].n_subnets; k++)
@@ -209,13 +212,16 @@ static int verify_http_listen(const struct draft *d, const struct config *c, str
         if (!config_listen_is_local(&c->http.listen[i]))
             return refuse(d, "http", "listen",
                           address_why(why, "can be reached from other machines: set tokens, or insecure = yes",
-                                      c->http.listen[i].text), e);
+                                      c->http.listen[i].text),
+                          e);
     }
     for (size_t i = 0; is_open && c->http.tls_client_ca == NULL && i < c->http.n_tls_listen; i++) {
         if (!config_listen_is_local(&c->http.tls_listen[i]))
-            return refuse(d, "http", "tls_listen",
-                          address_why(why, "can be reached from other machines: set tokens or tls_client_ca, or insecure = yes",
-                                      c->http.tls_listen[i].text), e);
+            return refuse(
+                d, "http", "tls_listen",
+                address_why(why, "can be reached from other machines: set tokens or tls_client_ca, or insecure = yes",
+                            c->http.tls_listen[i].text),
+                e);
     }
     return 0;
 }
@@ -261,10 +267,9 @@ static int verify_holds(const struct draft *d, const struct config *c, struct er
 
 static bool has_script(const struct config *c, const char *name)
 {
-    for (size_t i = 0; i < c->n_scripts; i++) {
+    for (size_t i = 0; i < c->n_scripts; i++)
         if (strcmp(c->scripts[i].name, name) == 0)
             return true;
-    }
     return false;
 }
 
@@ -307,9 +312,9 @@ static int verify_script_users(const struct draft *d, const struct config *c, st
 int config_verify(const struct draft *d, const struct config *c, struct err *e)
 {
     static int (*const rules[])(const struct draft *, const struct config *, struct err *) = {
-        verify_domains, verify_zone_files,      verify_dns_listen, verify_ttl,          verify_leases,
+        verify_domains,     verify_zone_files,      verify_dns_listen, verify_ttl,          verify_leases,
         config_verify_etcd, verify_registry_listen, verify_scripts,    verify_script_users, verify_holds,
-        verify_http_listen, verify_http_tls,    verify_forward,    verify_regions,  config_verify_notify,
+        verify_http_listen, verify_http_tls,        verify_forward,    verify_regions,      config_verify_notify,
     };
     for (size_t i = 0; i < sizeof(rules) / sizeof(rules[0]); i++) {
         int rc = rules[i](d, c, e);

@@ -1,5 +1,5 @@
-/* What must hold for [etcd]: for its import and export always, for a node of a cluster only with [store] type = etcd, so
- * that a section may be prepared. */
+/* What must hold for [etcd]: for its import and export always, for a node of a cluster only with [store] type = etcd,
+ * so that a section may be prepared. */
 #include <stdio.h>
 #include <string.h>
 
@@ -60,11 +60,10 @@ static int verify_address(const struct draft *d, const struct config *c, struct 
     if (c->etcd.address == NULL && config_node_listener(c) >= 0)
         return 0;
     if (c->etcd.address == NULL)
-        return refuse(
-            d, "address",
-            "other nodes need it: [registry] listen has no single address that other machines reach. Say where this "
-            "node is, as 10.0.0.5:5380, or 127.0.0.1:5380 if all nodes are on this machine",
-            e);
+        return refuse(d, "address",
+                      "other nodes need it: [registry] listen has no single address that other machines reach. Say "
+                      "where this node is, as 10.0.0.5:5380, or 127.0.0.1:5380 if all nodes are on this machine",
+                      e);
     if (config_listen_parse(c->etcd.address, &at, &why) != 0)
         return refuse(d, "address", why.text, e);
     if (at.is_unix || is_wildcard(&at) || at.port == 0)
@@ -81,8 +80,7 @@ static int verify_times(const struct draft *d, const struct config *c, struct er
     if (2 * (uint64_t)c->etcd.freshness_ms > (uint64_t)c->etcd.session_s * 1000) {
         snprintf(why, sizeof(why),
                  "it should be at most half of session, which is %us: others take over what a silent node has, and "
-                 "that must know "
-                 "before",
+                 "that must know before",
                  c->etcd.session_s);
         return refuse(d, "freshness", why, e);
     }
@@ -173,7 +171,8 @@ int config_verify_etcd(const struct draft *d, const struct config *c, struct err
     if (rc != 0 || !is_cluster(c))
         return rc;
     if (c->etcd.n_import > 0 && !c->registry.options.allow_permanent)
-        return refuse(d, "import", "in a cluster it needs [registry] allow_permanent = yes: it has no lease but its key's", e);
+        return refuse(d, "import",
+                      "in a cluster it needs [registry] allow_permanent = yes: it has no lease but its key's", e);
     rc = verify_address(d, c, e);
     return rc == 0 ? verify_times(d, c, e) : rc;
 }

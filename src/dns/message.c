@@ -73,8 +73,7 @@ static void write_reason(const ldns_pkt *p, struct buf *out)
     }
 }
 
-int message_text(const uint8_t *wire, size_t len, struct buf *out, struct buf *reason,
-                 char rcode[MESSAGE_RCODE_MAX])
+int message_text(const uint8_t *wire, size_t len, struct buf *out, struct buf *reason, char rcode[MESSAGE_RCODE_MAX])
 {
     ldns_pkt *p = NULL;
     ldns_status status = ldns_wire2pkt(&p, wire, len);

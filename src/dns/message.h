@@ -12,8 +12,8 @@
 uint16_t message_type(const char *name);
 /* "NOERROR", "NXDOMAIN", ... of a response that message_text takes. */
 #define MESSAGE_RCODE_MAX 16
-/* Appends header, sections and what OPT says; to `reason`, which is empty, the text of Extended DNS Errors (RFC 8914): why the
- * answer is as it is. ERR_BADARG: this is no message. ERR_NOMEM. */
+/* Appends header, sections and what OPT says; to `reason`, which is empty, the text of Extended DNS Errors (RFC 8914):
+ * why the answer is as it is. ERR_BADARG: this is no message. ERR_NOMEM. */
 int message_text(const uint8_t *wire, size_t len, struct buf *out, struct buf *reason,
                  char rcode[MESSAGE_RCODE_MAX]) MUST_CHECK;
 

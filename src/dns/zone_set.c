@@ -268,10 +268,10 @@ static int check_chain(const struct zone *const *zones, size_t n, const struct z
         if (at == first)
             return zone_refuse(e, label, first->line, "the CNAME of '%.80s' leads back to itself", text);
         if (links == CNAME_LINKS_MAX)
-            return zone_refuse(e, label, first->line,
-                               "the CNAME of '%.80s' leads over more than %d links or into a loop; point it at the "
-                               "last name",
-                               text, CNAME_LINKS_MAX);
+            return zone_refuse(
+                e, label, first->line,
+                "the CNAME of '%.80s' leads over more than %d links or into a loop; point it at the last name", text,
+                CNAME_LINKS_MAX);
     }
     return 0;
 }

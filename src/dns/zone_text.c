@@ -162,12 +162,11 @@ bool zone_word_next(const char **at, struct zone_word *w)
     const char *p = *at + strspn(*at, " ");
     bool is_quoted = false;
     w->at = p;
-    for (; *p != '\0' && (is_quoted || *p != ' '); p++) {
+    for (; *p != '\0' && (is_quoted || *p != ' '); p++)
         if (*p == '\\' && p[1] != '\0')
             p++;
         else if (*p == '"')
             is_quoted = !is_quoted;
-    }
     w->len = (size_t)(p - w->at);
     *at = p;
     return w->len > 0;

@@ -3,8 +3,8 @@
  * copied.
  *
  * Thousands of instances may share one address. Side by side each of them would lengthen the search for all others, so
- * they move to a block of their own, whose words are found by a hash of the pointer. Only the control thread goes there:
- * to a reader the word that leads to it is one of that address like any other. */
+ * they move to a block of their own, whose words are found by a hash of the pointer. Only the control thread goes
+ * there: to a reader the word that leads to it is one of that address like any other. */
 #include "engine/addresses.h"
 
 #include <stdlib.h>

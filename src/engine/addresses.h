@@ -6,8 +6,8 @@
  *                                                                             └─► an instance
  *     more than ADDRESSES_TOGETHER of one hash:                               └─► a set of words for them alone
  *
- * An address whose hash is not in it has no instance; one whose hash is may have some (a chance of n / 2^32 for one that
- * has none), so who finds instances compares. One writer, the control thread; readers take no lock. */
+ * An address whose hash is not in it has no instance; one whose hash is may have some (a chance of n / 2^32 for one
+ * that has none), so who finds instances compares. One writer, the control thread; readers take no lock. */
 #ifndef ENGINE_ADDRESSES_H
 #define ENGINE_ADDRESSES_H
 

@@ -374,7 +374,7 @@ struct batch {
     const struct answer_request *rq;
     const struct world *world;
     uint64_t lease_ms;
-    uint16_t ra; /* DNS_RA, if all answers have it */
+    uint16_t ra;               /* DNS_RA, if all answers have it */
     _Atomic uint64_t *by_type; /* of counters, for this transport */
     struct answer_item *items;
     size_t n;
@@ -396,7 +396,8 @@ __attribute__((noinline)) static bool is_limited(const struct batch *b, const st
 }
 
 /* Who may say for whom it asks? */
-__attribute__((noinline)) static void judge_subnet(const struct world *w, const struct answer_item *item, struct question *q)
+__attribute__((noinline)) static void judge_subnet(const struct world *w, const struct answer_item *item,
+                                                   struct question *q)
 {
     bool is_believed =
         w != NULL && w->regions != NULL && regions_believe(w->regions, item->client.address, item->client.len);

@@ -20,38 +20,39 @@ struct answer_request {
     uint64_t now_ms; /* clock_mono_ms, read once per batch */
     bool is_tcp;
     uint8_t round; /* how often these were found to be cold before; at most ANSWER_ROUNDS, when they get SERVFAIL */
-    uint16_t tcp_keepalive; /* RFC 7828, units of 100 ms; told on TCP when the client sent the option; 0: not */
+    uint16_t tcp_keepalive;  /* RFC 7828, units of 100 ms; told on TCP when the client sent the option; 0: not */
     struct limiter *limiter; /* of answers to strangers; NULL: none of the items is for one */
 };
 
 /* What becomes of a question outside our domains. */
 enum answer_outside {
     OUTSIDE_IS_REFUSED,
-    OUTSIDE_IS_PROHIBITED, /* to this client: REFUSED, EDE 18 */
+    OUTSIDE_IS_PROHIBITED,         /* to this client: REFUSED, EDE 18 */
     OUTSIDE_IS_FORWARDED = DNS_RA, /* which is set in every answer then */
 };
 
 struct answer_item {
-    uint8_t *packet; /* a query of `len` bytes, any bytes at all; room for `cap` >= len: at least DNS_UDP_MAX for UDP,
-                        DNS_TCP_MAX for TCP */
-    size_t len;      /* afterwards: of the answer, or 0: stay silent (QR was set, or under 12 bytes) */
+    /* a query of `len` bytes, any bytes at all; room for `cap` >= len: at least DNS_UDP_MAX for UDP, DNS_TCP_MAX for
+     * TCP */
+    uint8_t *packet;
+    size_t len; /* afterwards: of the answer, or 0: stay silent (QR was set, or under 12 bytes) */
     size_t cap;
     bool is_refused; /* the client may not ask here: REFUSED, EDE 18 */
     /* Without a good cookie it gets only so many answers; beyond them a short one that makes an honest client known. */
     bool is_stranger;
     struct cookie_client client; /* its address says in which region it is, too */
     /* 0 before. Afterwards not 0: the name is there, but its answer is not built. Then `packet` holds the query again,
-     * in this many bytes (the question, and OPT with no options but the client's cookie and subnet), and `len` is 0; ask again when
-     * answer_reader_served has passed the number that answer_reader_posted has now. */
+     * in this many bytes (the question, and OPT with no options but the client's cookie and subnet), and `len` is 0;
+     * ask again when answer_reader_served has passed the number that answer_reader_posted has now. */
     size_t again;
-    bool is_wanted; /* the next round is another one; false: too many names are wanted already */
+    bool is_wanted;      /* the next round is another one; false: too many names are wanted already */
     uint8_t for_outside; /* enum answer_outside, of the client */
     /* 0 before. Afterwards not 0: to be forwarded. `packet` holds the query as it came, or with
      * `elsewhere` as `again` has it, of this length, and `len` is 0. */
     size_t outside;
     bool is_ra; /* with `outside`: its answer has RA */
-    /* NULL before. Afterwards, with `outside`: a struct elsewhere of any alignment, until the reader is offline. The name is
-     * ours, and other clusters may have somebody for it. */
+    /* NULL before. Afterwards, with `outside`: a struct elsewhere of any alignment, until the reader is offline. The
+     * name is ours, and other clusters may have somebody for it. */
     const void *elsewhere;
 };
 

@@ -1,10 +1,10 @@
 /* Names of ours that nobody here can serve: is another cluster to be asked?
  *
- * The answer of a name says so itself when it has nobody. A tag or a named port that nobody has is no name here, so the answer
- * of its service is looked at; and [dns] failover may say so for services that are not known at all.
+ * The answer of a name says so itself when it has nobody. A tag or a named port that nobody has is no name here, so the
+ * answer of its service is looked at; and [dns] failover may say so for services that are not known at all.
  *
- * A question without RD asks what this server has itself: so clusters ask each other, and none of them passes such a question
- * on. */
+ * A question without RD asks what this server has itself: so clusters ask each other, and none of them passes such a
+ * question on. */
 #include <string.h>
 
 #include "base/hash.h"
@@ -18,8 +18,8 @@ static bool asks_for_somebody(const struct question *q, bool is_denied)
     return (q->flags & DNS_RD) != 0 && (is_denied || q->type == DNS_A || q->type == DNS_AAAA || q->type == DNS_SRV);
 }
 
-/* What led here by a CNAME is asked for by its own name: others have the alias, too, if they are configured alike. It must be in
- * a domain as long as that of its target. `elsewhere`: of any alignment. */
+/* What led here by a CNAME is asked for by its own name: others have the alias, too, if they are configured alike. It
+ * must be in a domain as long as that of its target. `elsewhere`: of any alignment. */
 static bool leave(struct reply *y, const void *elsewhere)
 {
     struct elsewhere where;
@@ -44,8 +44,8 @@ bool reply_goes_elsewhere(struct reply *y, const struct answer_body *body)
     return asks_for_somebody(y->q, body->is_nxdomain) && leave(y, of_body(body));
 }
 
-/* Search lists of resolvers make names of ours from all that there are, as www.example.com.service.local: only a service's own
- * name is asked for where nobody has heard of it. */
+/* Search lists of resolvers make names of ours from all that there are, as www.example.com.service.local: only a
+ * service's own name is asked for where nobody has heard of it. */
 static bool is_service_name(const struct question *q, const struct world_domain *d)
 {
     return q->exact[1] == '_' || q->name_len == 1U + q->exact[0] + d->apex.len;

@@ -1,15 +1,15 @@
 /* The published answers: what the control thread builds and the workers read.
  *
  * Control thread: engine/publish builds a `struct answer_body` for each touched name and swaps it in; what it replaced
- * is retired and freed after a grace period (engine/grace.h). Workers: engine/answer finds a node by a hash of the folded
- * whole name and writes the answer from its body. Readers never allocate, lock or write anything shared.
+ * is retired and freed after a grace period (engine/grace.h). Workers: engine/answer finds a node by a hash of the
+ * folded whole name and writes the answer from its body. Readers never allocate, lock or write anything shared.
  *
  *     answers ──► shard[64] ──► slots ──► node {folded name, rotation id}
  *                                          └──► body {sets by type: RRs in wire form, offsets, schedule; lapse bound; EDE}
  *
- * A node exists for every name that exists, so also for empty non-terminals (no body): a missing node is NXDOMAIN inside
- * a domain and REFUSED outside. Only ids have none until they are asked for: the node of their service leads to a roster
- * of them.
+ * A node exists for every name that exists, so also for empty non-terminals (no body): a missing node is NXDOMAIN
+ * inside a domain and REFUSED outside. Only ids have none until they are asked for: the node of their service leads to
+ * a roster of them.
  *
  * Names that nobody asks for have no answers, and cost next to nothing when they change. A worker that is asked for one
  * posts its name to the control thread (engine/want.h) and asks again when the name was built. */
@@ -56,10 +56,11 @@ bool answers_take_news(struct answers *a, unsigned index);
 /* Free-running counters of one worker; the owner does a plain add, others read them torn-free (relaxed atomics). */
 #define ANSWER_TYPES 66 /* counted by number: up to HTTPS (65); 0: all others */
 struct answer_counters {
-    _Atomic uint64_t queries, noerror, nxdomain, nodata, refused, formerr, notimp, badvers, servfail, truncated, dropped;
+    _Atomic uint64_t queries, noerror, nxdomain, nodata, refused, formerr, notimp, badvers, servfail, truncated,
+        dropped;
     _Atomic uint64_t badcookie;
     _Atomic uint64_t limited; /* strangers that got a short answer in place of theirs */
-    _Atomic uint64_t cold; /* times that a name was not built yet; the query counts when it is answered */
+    _Atomic uint64_t cold;    /* times that a name was not built yet; the query counts when it is answered */
     _Atomic uint64_t by_type[2][ANSWER_TYPES]; /* what was answered over UDP, and over TCP */
 };
 const struct answer_counters *answer_reader_counters(const struct answer_reader *r);

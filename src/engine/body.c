@@ -117,7 +117,8 @@ static size_t plan_size(const struct body_plan *p, struct body_cut *cut)
     size_t at_words = at_groups + p->n_groups * sizeof(struct body_group);
     size_t at_halves = at_words + words * sizeof(uint32_t);
     size_t at_bytes = at_halves + halves * sizeof(uint16_t);
-    *cut = (struct body_cut){NULL, (void *)at_others, (void *)at_groups, (void *)at_words, (void *)at_halves, (void *)at_bytes};
+    *cut = (struct body_cut){
+        NULL, (void *)at_others, (void *)at_groups, (void *)at_words, (void *)at_halves, (void *)at_bytes};
     return at_bytes + bytes;
 }
 

@@ -1,11 +1,11 @@
-/* The ring of changes. The control thread appends one entry per change of an instance and drops the oldest when the ring is
- * full; each watcher asks for what comes after the revision it has.
+/* The ring of changes. The control thread appends one entry per change of an instance and drops the oldest when the
+ * ring is full; each watcher asks for what comes after the revision it has.
  *
  *     ring:  [rev 57][rev 58][rev 61][rev 62]      lost = 55: the newest revision that was here and is no longer
  *              ^first                                reach(55), reach(56) .. yes    reach(54): no
  *
- * What can go wrong: no memory for the copy of a name. A hole would go unnoticed, so the ring is emptied and `lost` moves up:
- * whoever has not read that far finds out by changes_reach and starts over from a snapshot. */
+ * What can go wrong: no memory for the copy of a name. A hole would go unnoticed, so the ring is emptied and `lost`
+ * moves up: whoever has not read that far finds out by changes_reach and starts over from a snapshot. */
 #include "engine/changes.h"
 
 #include <stdlib.h>

@@ -1,6 +1,6 @@
 /* The history of changes: a ring of the newest ones, for WATCH, SUBSCRIBE and HTTP's blocking queries. Readers keep a
- * revision, not a position, so a reader that falls behind costs no memory: what the ring has lost it cannot get any more.
- * Revisions in the ring grow strictly. Control thread only. */
+ * revision, not a position, so a reader that falls behind costs no memory: what the ring has lost it cannot get any
+ * more. Revisions in the ring grow strictly. Control thread only. */
 #ifndef ENGINE_CHANGES_H
 #define ENGINE_CHANGES_H
 

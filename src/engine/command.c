@@ -1,9 +1,9 @@
-/* The table of verbs and the way through it: find the verb, check that the client may and that the number of words fits,
- * run the row's handler. The handlers live in command_*.c, one file per group.
+/* The table of verbs and the way through it: find the verb, check that the client may and that the number of words
+ * fits, run the row's handler. The handlers live in command_*.c, one file per group.
  *
- * What can go wrong is all the client's doing, and every refusal says what would be right: an unknown verb names the nearest
- * one, a wrong number of words shows the usage. Bytes of an HTTP request end the connection: a web page must not be able to
- * register services by making a browser post to a loopback port. */
+ * What can go wrong is all the client's doing, and every refusal says what would be right: an unknown verb names the
+ * nearest one, a wrong number of words shows the usage. Bytes of an HTTP request end the connection: a web page must
+ * not be able to register services by making a browser post to a loopback port. */
 #include "engine/command.h"
 
 #include <stdarg.h>
@@ -39,8 +39,8 @@ static const struct command table[] = {
      "one instance, balanced as DNS would: its address, port and id", command_pick},
     {"LIST", 1, 3, COMMAND_READS | COMMAND_COPY, "[<service>] [CONSISTENT]", "the services, or the instances of one",
      command_list},
-    {"REGIONS", 2, 2, COMMAND_READS | COMMAND_COPY, "<service>", "by which regions the clients of each region are answered",
-     command_regions},
+    {"REGIONS", 2, 2, COMMAND_READS | COMMAND_COPY, "<service>",
+     "by which regions the clients of each region are answered", command_regions},
     {"WATCH", 1, 5, COMMAND_READS | COMMAND_COPY, "[<service>|*] [EVENTS] [FROM revision]",
      "a stream of changes, after a snapshot or from a revision on; or of what EVENTS shows", command_watch},
     {"SUBSCRIBE", 2, ANY_NUMBER, COMMAND_READS | COMMAND_COPY, "<service>|* ...", "changes as Redis messages",
@@ -52,8 +52,8 @@ static const struct command table[] = {
      command_punsubscribe},
     {"NOTIFY", 1, 3, COMMAND_READS, "[TEST name]",
      "who is told of failures; TEST sends one of them a sample and answers what came of it", command_notify},
-    {"EVENTS", 1, 4, COMMAND_READS, "[<service>] [COUNT n]",
-     "what has failed and what is well again, the newest last", command_events},
+    {"EVENTS", 1, 4, COMMAND_READS, "[<service>] [COUNT n]", "what has failed and what is well again, the newest last",
+     command_events},
     {"SILENCE", 1, 4, 0, "[<service>|<pattern> <duration> [note]]",
      "nobody is told of a service for that time; 0 ends it; without words: what is silent", command_silence},
     {"PING", 1, 2, 0, "[message]", "answers PONG or the message", command_ping},
@@ -91,10 +91,9 @@ bool command_is(const struct resp_arg *a, const char *keyword)
 
 const struct command *command_find(const struct resp_arg *verb)
 {
-    for (size_t i = 0; i < TABLE_LEN; i++) {
+    for (size_t i = 0; i < TABLE_LEN; i++)
         if ((verb->text[0] & 0xdf) == table[i].name[0] && command_is(verb, table[i].name))
             return &table[i];
-    }
     return NULL;
 }
 
@@ -138,7 +137,8 @@ enum command_outcome command_fail(struct command_call *call, int code, const cha
 
 enum command_outcome command_bad_word(struct command_call *call, size_t at, const char *wanted)
 {
-    return command_fail(call, ERR_BADARG, "argument %zu (\"%.*s\") must be %s", at, WORD_SHOWN, call->argv[at].text, wanted);
+    return command_fail(call, ERR_BADARG, "argument %zu (\"%.*s\") must be %s", at, WORD_SHOWN, call->argv[at].text,
+                        wanted);
 }
 
 enum command_outcome command_ok(struct command_call *call)
@@ -150,7 +150,8 @@ enum command_outcome command_ok(struct command_call *call)
 static bool is_http(const struct command_call *call)
 {
     const struct resp_arg *last = &call->argv[call->argc - 1];
-    return (call->argc == 3 && last->len >= 7 && memcmp(last->text, "HTTP/1.", 7) == 0) || command_is(&call->argv[0], "host:");
+    return (call->argc == 3 && last->len >= 7 && memcmp(last->text, "HTTP/1.", 7) == 0) ||
+           command_is(&call->argv[0], "host:");
 }
 
 static enum command_outcome unknown(struct command_call *call)
@@ -175,8 +176,8 @@ static enum command_outcome unknown(struct command_call *call)
 static enum command_outcome wrong_number(const struct command *cmd, struct command_call *call)
 {
     size_t given = call->argc - 1;
-    return command_fail(call, ERR_BADARG, "%s does not take %zu argument%s: %s %s", cmd->name, given, given == 1 ? "" : "s",
-                        cmd->name, cmd->usage);
+    return command_fail(call, ERR_BADARG, "%s does not take %zu argument%s: %s %s", cmd->name, given,
+                        given == 1 ? "" : "s", cmd->name, cmd->usage);
 }
 
 /* False after it has replied. */

@@ -1,10 +1,11 @@
-/* The verbs of the rollcall protocol, rollcall-protocol(7), as a table, and how a request becomes a reply. Pure: no socket and no clock.
+/* The verbs of the rollcall protocol, rollcall-protocol(7), as a table, and how a request becomes a reply. Pure: no
+ * socket and no clock.
  *
  *     words ──► command_run ──► COMMAND_REPLIED: the reply is in call->reply
  *                           └─► COMMAND_EVENT:   call->event goes to core_event; its EFFECT_REPLY to command_reply
  *
- * Verbs that read (COMMAND_READS) see the connection's own writes only if these are answered already: the caller waits for
- * them first. Control thread only. */
+ * Verbs that read (COMMAND_READS) see the connection's own writes only if these are answered already: the caller waits
+ * for them first. Control thread only. */
 #ifndef ENGINE_COMMAND_H
 #define ENGINE_COMMAND_H
 
@@ -47,8 +48,8 @@ struct command_cluster {
 /* Those who are told of failures (command_server.notify decides when). */
 struct command_notifiers {
     void *arg;
-    /* Sends a sample to the one of that name, at once. The reply to `request`, which command_write_test writes, comes by
-     * control_answer, also from within. */
+    /* Sends a sample to the one of that name, at once. The reply to `request`, which command_write_test writes, comes
+     * by control_answer, also from within. */
     void (*test)(void *arg, const char *name, uint64_t request);
 };
 
@@ -63,12 +64,12 @@ struct command_server {
     const struct registry_options *options; /* bounds of leases, sizes of descriptions */
     const struct core_time *time;           /* of this turn, kept current by the owner */
     const char *version;
-    const char *password;                   /* NULL: AUTH is not needed */
-    const struct command_info *info;        /* in the order of INFO */
+    const char *password;            /* NULL: AUTH is not needed */
+    const struct command_info *info; /* in the order of INFO */
     size_t n_info;
     const struct command_cluster *cluster; /* NULL: this server is alone */
     const struct command_notifiers *notifiers;
-    bool is_starting;                      /* it does not know yet all that is registered: COMMAND_COPY waits */
+    bool is_starting; /* it does not know yet all that is registered: COMMAND_COPY waits */
 };
 
 /* What a connection is. */
@@ -80,7 +81,7 @@ struct command_client {
     uint8_t address_len; /* of its address: 4 or 16, or 0: it came by no network */
     uint8_t address[16];
     uint32_t auth_failures;
-    struct watch *watch; /* owned; NULL: neither WATCH nor SUBSCRIBE */
+    struct watch *watch;     /* owned; NULL: neither WATCH nor SUBSCRIBE */
     struct listing *listing; /* owned; the rest of a LIST, to be written before anything else. NULL: none */
     char name[CLIENT_NAME_MAX];
 };
@@ -102,8 +103,8 @@ struct command_call {
     const struct resp_arg *argv; /* terminated; argv[0] is the verb */
     size_t argc;
     struct resp_writer reply;
-    struct event event; /* of COMMAND_EVENT: all but `request`, which is the number of a PASS; points into argv. Release
-                           after core_event */
+    /* of COMMAND_EVENT: all but `request`, which is the number of a PASS; points into argv. Release after core_event */
+    struct event event;
 };
 
 enum command_outcome {
@@ -114,11 +115,11 @@ enum command_outcome {
 };
 
 struct command {
-    const char *name;   /* upper case */
-    uint8_t min, max;   /* words, the verb included; max 0: no limit */
-    unsigned flags;     /* enum command_flag */
-    const char *usage;  /* what follows the verb */
-    const char *help;   /* one line */
+    const char *name;  /* upper case */
+    uint8_t min, max;  /* words, the verb included; max 0: no limit */
+    unsigned flags;    /* enum command_flag */
+    const char *usage; /* what follows the verb */
+    const char *help;  /* one line */
     enum command_outcome (*run)(struct command_call *call);
 };
 

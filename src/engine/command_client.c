@@ -1,8 +1,9 @@
-/* The verbs about the connection itself: who it is, which protocol it speaks, whether it may. Their replies do not depend on the
- * registry, so they never wait.
+/* The verbs about the connection itself: who it is, which protocol it speaks, whether it may. Their replies do not
+ * depend on the registry, so they never wait.
  *
- * What can go wrong: a wrong password. It is compared in constant time and costs the client nothing but the answer; guessing is
- * for the operator to see in the log of the listener's edge, and hopeless against a password worth the name. */
+ * What can go wrong: a wrong password. It is compared in constant time and costs the client nothing but the answer;
+ * guessing is for the operator to see in the log of the listener's edge, and hopeless against a password worth the
+ * name. */
 #include <ctype.h>
 #include <string.h>
 
@@ -49,10 +50,9 @@ enum command_outcome command_auth(struct command_call *call)
 
 static bool name_is_good(const struct resp_arg *name)
 {
-    for (size_t i = 0; i < name->len; i++) {
+    for (size_t i = 0; i < name->len; i++)
         if (!isgraph((unsigned char)name->text[i]))
             return false;
-    }
     return name->len < CLIENT_NAME_MAX;
 }
 
@@ -120,18 +120,17 @@ enum command_outcome command_client_verb(struct command_call *call)
 {
     const struct resp_arg *what = &call->argv[1];
 
-    if (command_is(what, "ID") && call->argc == 2) {
+    if (command_is(what, "ID") && call->argc == 2)
         resp_int(&call->reply, call->client->id);
-    } else if (command_is(what, "GETNAME") && call->argc == 2) {
+    else if (command_is(what, "GETNAME") && call->argc == 2)
         resp_text(&call->reply, call->client->name[0] != '\0' ? call->client->name : NULL);
-    } else if (command_is(what, "SETNAME") && call->argc == 3) {
+    else if (command_is(what, "SETNAME") && call->argc == 3)
         return set_name(call, &call->argv[2]) ? command_ok(call) : COMMAND_REPLIED;
-    } else if ((command_is(what, "SETINFO") && call->argc == 4) || (command_is(what, "NO-EVICT") && call->argc == 3) ||
-               (command_is(what, "NO-TOUCH") && call->argc == 3)) {
+    else if ((command_is(what, "SETINFO") && call->argc == 4) || (command_is(what, "NO-EVICT") && call->argc == 3) ||
+             (command_is(what, "NO-TOUCH") && call->argc == 3))
         return command_ok(call);
-    } else {
+    else
         return command_bad_word(call, 1, "ID, GETNAME, SETNAME name or SETINFO key value");
-    }
     return COMMAND_REPLIED;
 }
 

@@ -54,10 +54,9 @@ enum command_outcome command_events(struct command_call *call)
     for (x = notices_after(s->notices, 0); x != NULL; x = notices_after(s->notices, x->number))
         n += notice_is_of(x, folded);
     resp_array(&call->reply, n < count ? n : count);
-    for (x = notices_after(s->notices, 0); x != NULL; x = notices_after(s->notices, x->number)) {
+    for (x = notices_after(s->notices, 0); x != NULL; x = notices_after(s->notices, x->number))
         if (notice_is_of(x, folded) && n-- <= count)
             command_write_notice(&call->reply, x);
-    }
     return COMMAND_REPLIED;
 }
 

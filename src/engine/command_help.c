@@ -1,5 +1,5 @@
-/* The verbs that describe the server: INFO's figures, HELP's usage, and what Redis clients and tools ask on their own, answered
- * from the same table so that redis-cli completes and hints our verbs. */
+/* The verbs that describe the server: INFO's figures, HELP's usage, and what Redis clients and tools ask on their own,
+ * answered from the same table so that redis-cli completes and hints our verbs. */
 #include <ctype.h>
 #include <fnmatch.h>
 #include <stdarg.h>
@@ -87,10 +87,9 @@ enum command_outcome command_info_verb(struct command_call *call)
     bool found = false;
     struct buf text;
 
-    for (size_t i = 0; wanted != NULL && i < sizeof(everything) / sizeof(everything[0]); i++) {
+    for (size_t i = 0; wanted != NULL && i < sizeof(everything) / sizeof(everything[0]); i++)
         if (command_is(&call->argv[1], everything[i]))
             wanted = NULL;
-    }
     buf_init(&text, INFO_TEXT_MAX);
     for (size_t i = 0; i < s->n_info; i++) {
         if (wanted != NULL && !command_is(wanted, s->info[i].name))
@@ -149,10 +148,9 @@ enum command_outcome command_help(struct command_call *call)
     for (size_t i = 0; i < n; i++)
         shown += (all[i].flags & COMMAND_QUIET) == 0;
     resp_array(&call->reply, shown);
-    for (size_t i = 0; i < n; i++) {
+    for (size_t i = 0; i < n; i++)
         if ((all[i].flags & COMMAND_QUIET) == 0)
             write_line(&call->reply, "%-12s %s", all[i].name, all[i].help);
-    }
     return COMMAND_REPLIED;
 }
 
@@ -259,8 +257,9 @@ enum command_outcome command_config(struct command_call *call)
     size_t n = 0;
 
     if (!command_is(&call->argv[1], "GET") || call->argc != 3)
-        return command_fail(call, ERR_BADARG, "only CONFIG GET pattern is answered; options are in the server's "
-                                              "configuration file, SIGHUP reads it again");
+        return command_fail(call, ERR_BADARG,
+                            "only CONFIG GET pattern is answered; options are in the server's configuration file, "
+                            "SIGHUP reads it again");
     for (size_t i = 0; i < 3; i++)
         n += matches[i] = fnmatch(call->argv[2].text, values[i][0], 0) == 0;
     resp_map(&call->reply, n);

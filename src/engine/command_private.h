@@ -15,8 +15,8 @@ command_handler command_watch, command_subscribe, command_unsubscribe, command_p
 /* command_events.c */
 command_handler command_events, command_silence;
 /* command_client.c: the connection itself */
-command_handler command_ping, command_echo, command_auth, command_hello, command_client_verb, command_select, command_reset,
-    command_quit;
+command_handler command_ping, command_echo, command_auth, command_hello, command_client_verb, command_select,
+    command_reset, command_quit;
 /* command_node.c: for other nodes */
 command_handler command_node, command_pass;
 /* command_notify.c */

@@ -1,5 +1,5 @@
-/* The verbs that read the registry: PICK, for whoever wants one address, LIST, for whoever wants to know, and REGIONS, for
- * whoever wants to know where clients are sent. Replies are maps by
+/* The verbs that read the registry: PICK, for whoever wants one address, LIST, for whoever wants to know, and REGIONS,
+ * for whoever wants to know where clients are sent. Replies are maps by
  * field name (flat arrays in RESP2), so that later fields do not move earlier ones.
  *
  * What can go wrong: nobody is there to be picked, or there is no memory to begin a list. */

@@ -1,5 +1,5 @@
-/* The registry's answer to a write as the protocol's reply. Apart from the verbs, because whoever keeps replies in order needs
- * this and nothing else of them. */
+/* The registry's answer to a write as the protocol's reply. Apart from the verbs, because whoever keeps replies in
+ * order needs this and nothing else of them. */
 #include "engine/command.h"
 
 #define MS_PER_S 1000

@@ -1,5 +1,5 @@
-/* WATCH and the verbs of Redis' subscriptions. They only say what the connection wants to see; the frames come from watch_pump,
- * which the owner of the connection calls when there is something new and room to write it. */
+/* WATCH and the verbs of Redis' subscriptions. They only say what the connection wants to see; the frames come from
+ * watch_pump, which the owner of the connection calls when there is something new and room to write it. */
 #include <string.h>
 
 #include "engine/command_private.h"
@@ -14,7 +14,7 @@ static enum command_outcome no_memory(struct command_call *call)
 enum command_outcome command_watch(struct command_call *call)
 {
     bool of_events = call->argc % 2 == 1 && call->argc > 1 && command_is(&call->argv[2], "EVENTS");
-    size_t n = call->argc - of_events;        /* words without that one */
+    size_t n = call->argc - of_events;            /* words without that one */
     size_t from_at = n >= 3 ? call->argc - 2 : 0; /* where FROM stands, 0: nowhere */
     const char *service = n % 2 == 0 && !command_is(&call->argv[1], "*") ? call->argv[1].text : NULL;
     uint64_t from = 0;
@@ -30,7 +30,8 @@ enum command_outcome command_watch(struct command_call *call)
     if (service != NULL && service_name_check(service, &e) != 0)
         return command_fail_err(call, &e);
     if (watch_is_subscription(call->client->watch))
-        return command_fail(call, ERR_BADARG, "this connection has subscriptions: WATCH on another one, or UNSUBSCRIBE first");
+        return command_fail(call, ERR_BADARG,
+                            "this connection has subscriptions: WATCH on another one, or UNSUBSCRIBE first");
     if ((of_events ? watch_new_events(call->server, service, from, &watch)
                    : watch_new(call->server, service, from_at != 0 ? &from : NULL, &watch)) != 0)
         return no_memory(call);
@@ -70,10 +71,9 @@ static enum command_outcome subscribe(struct command_call *call, bool is_pattern
     struct err e;
     int r = 0;
 
-    for (size_t i = 1; i < call->argc; i++) {
+    for (size_t i = 1; i < call->argc; i++)
         if (!(is_pattern ? pattern_check(&call->argv[i], &e) : channel_check(&call->argv[i], &e)))
             return command_fail(call, ERR_BADARG, "argument %zu: %s", i, e.text);
-    }
     if (c->watch != NULL && !watch_is_subscription(c->watch))
         return command_fail(call, ERR_BADARG, "this connection has a WATCH: subscribe on another one");
     if (c->watch == NULL && watch_new_subscription(call->server, &c->watch) != 0)

@@ -1,5 +1,5 @@
-/* The verbs that change the registry. Each turns its words into an event; the registry checks names and answers by an effect
- * (command_reply.c). What is checked here is what the registry never sees: keywords, numbers, durations. */
+/* The verbs that change the registry. Each turns its words into an event; the registry checks names and answers by an
+ * effect (command_reply.c). What is checked here is what the registry never sees: keywords, numbers, durations. */
 #include <stdio.h>
 #include <string.h>
 
@@ -135,7 +135,8 @@ static bool register_lease(struct command_call *call, struct register_words *w)
     uint64_t ms = o->lease_default_ms;
 
     if (w->ttl != NULL && duration_parse(w->ttl, &ms) != 0) {
-        (void)command_fail(call, ERR_BADARG, "TTL \"%.*s\" must be a duration such as 500ms, 30s, 5m or 1h", SHOWN, w->ttl);
+        (void)command_fail(call, ERR_BADARG, "TTL \"%.*s\" must be a duration such as 500ms, 30s, 5m or 1h", SHOWN,
+                           w->ttl);
         return false;
     }
     if (ms == 0 && !o->allow_permanent) {
@@ -167,7 +168,8 @@ enum command_outcome command_register(struct command_call *call)
     w.has_session = false;
     if (!register_parse(call, &w) || !register_lease(call, &w))
         return COMMAND_REPLIED;
-    if (publish_describe(call->server->publisher, call->argv[1].text, &w.in, &call->server->options->limits, &desc, &e) != 0)
+    if (publish_describe(call->server->publisher, call->argv[1].text, &w.in, &call->server->options->limits, &desc,
+                         &e) != 0)
         return command_fail_err(call, &e);
     call->event = (struct event){.type = EVENT_REGISTER, .service = call->argv[1].text, .id = desc->id};
     call->event.u.reg.desc = desc;
@@ -200,8 +202,8 @@ enum command_outcome command_deregister(struct command_call *call)
     if (call->argc == 4)
         return command_fail(call, ERR_BADARG, "argument 3: HOLD lacks its value: HOLD duration");
     if (call->argc > 4 && (duration_parse(call->argv[4].text, &hold_ms) != 0 || hold_ms > o->lease_max_ms))
-        return command_fail(call, ERR_BADARG, "HOLD \"%.*s\" must be a duration of at most %s", SHOWN, call->argv[4].text,
-                            duration_format(o->lease_max_ms, high));
+        return command_fail(call, ERR_BADARG, "HOLD \"%.*s\" must be a duration of at most %s", SHOWN,
+                            call->argv[4].text, duration_format(o->lease_max_ms, high));
     begin(call, EVENT_DEREGISTER);
     call->event.u.deregister.hold_ms = hold_ms;
     return COMMAND_EVENT;

@@ -1,4 +1,5 @@
-/* A server cookie is version, time, and a keyed hash over these, the client's part and its address (RFC 9018 section 4):
+/* A server cookie is version, time, and a keyed hash over these, the client's part and its address (RFC 9018 section
+ * 4):
  *
  *     │ client's part, 8 │ 1 │ 0 0 0 │ time, 4 │ hash, 8 │
  *     └─────────── hashed, with the address ───┘

@@ -32,7 +32,7 @@
 #define NEWS_TURN   2048 /* of one turn at most: more than its writes, so that it catches up with a slow store */
 #define PROBE_BATCH 32
 #define HOSTS_TURN  512 /* instances whose host has other addresses, of a turn: each has its names built again */
-#define RETRY_MS    20 /* after a lack of memory */
+#define RETRY_MS    20  /* after a lack of memory */
 
 struct core {
     struct core_parts parts;
@@ -54,9 +54,8 @@ struct core {
 int core_new(const struct core_parts *parts, const struct core_hooks *hooks, struct core **out)
 {
     struct core *c = calloc(1, sizeof(*c));
-    if (c == NULL) {
+    if (c == NULL)
         return ERR_NOMEM;
-    }
     effects_init(&c->kept);
     c->kept.items = malloc(KEPT_MIN * sizeof(*c->kept.items));
     if (c->kept.items == NULL) {
@@ -72,14 +71,11 @@ int core_new(const struct core_parts *parts, const struct core_hooks *hooks, str
 
 void core_free(struct core *c)
 {
-    if (c == NULL) {
+    if (c == NULL)
         return;
-    }
-    for (size_t i = 0; i < c->kept.n; i++) {
-        if (c->kept.items[i].type == EFFECT_REPLY) {
+    for (size_t i = 0; i < c->kept.n; i++)
+        if (c->kept.items[i].type == EFFECT_REPLY)
             description_unref(c->kept.items[i].u.reply.desc); /* nobody was left to be told */
-        }
-    }
     effects_fini(&c->kept);
     free(c->closed);
     free(c);
@@ -110,12 +106,10 @@ static void short_of_memory(struct core *c, const struct core_time *t)
 /* A reply names its instance by a description that the next step may free: a reference keeps it. */
 static void keep_reply(struct effect *to, const struct effect *from)
 {
-    if (to != from) {
+    if (to != from)
         *to = *from;
-    }
-    if (to->u.reply.desc != NULL) {
+    if (to->u.reply.desc != NULL)
         description_ref(to->u.reply.desc);
-    }
 }
 
 /* Who asks what of the instance from now on: its probes, and the name of its host. */
@@ -132,9 +126,8 @@ static void plan(struct core *c, const struct effect *change, const struct core_
 static void note_state(struct core *c, const struct effect *change)
 {
     const struct instance *i = change->u.change.instance;
-    if (!c->parts.store_vtable->is_durable || i == NULL || registry_file(c->parts.registry, i) == NULL) {
+    if (!c->parts.store_vtable->is_durable || i == NULL || registry_file(c->parts.registry, i) == NULL)
         return;
-    }
     struct store_op op = {
         .kind = STORE_NOTE,
         .service = i->service->name,
@@ -158,30 +151,25 @@ void core_forget(struct core *c, const char *service, const char *id)
 static void apply_change(struct core *c, const struct effect *x, bool can_wait, const struct core_time *t)
 {
     publish_effect(c->parts.publisher, x, can_wait);
-    if (x->type != EFFECT_CHANGE) {
+    if (x->type != EFFECT_CHANGE)
         return;
-    }
     plan(c, x, t);
-    if (c->hooks.change != NULL) {
+    if (c->hooks.change != NULL)
         c->hooks.change(c->hooks.arg, x);
-    }
-    if (x->u.change.is_quiet) {
+    if (x->u.change.is_quiet)
         return;
-    }
     note_state(c, x);
     changes_effect(c->parts.changes, x, t->wall_us);
     c->has_changes = true;
-    if (c->hooks.log != NULL) {
+    if (c->hooks.log != NULL)
         c->hooks.log(c->hooks.arg, x);
-    }
 }
 
 /* Does a reply tell of what has changed? It comes with the changes. */
 static bool has_reply(const struct effects *x, size_t from)
 {
-    while (from < x->n && x->items[from].type != EFFECT_REPLY) {
+    while (from < x->n && x->items[from].type != EFFECT_REPLY)
         from++;
-    }
     return from < x->n;
 }
 
@@ -200,9 +188,8 @@ static size_t carry_out(struct core *c, struct effects *x, size_t from, const st
             break;
         case EFFECT_PERSIST:
             if (c->parts.store_vtable->submit(c->parts.store, &e->u.persist) != 0) {
-                if (keep != i) {
+                if (keep != i)
                     x->items[keep] = *e;
-                }
                 keep++;
                 refused++;
             }
@@ -224,11 +211,11 @@ static size_t carry_out(struct core *c, struct effects *x, size_t from, const st
 /* It may have been done all the same; what is said of it is not certain any more. */
 static void doubt(struct effect *reply)
 {
-    if (reply->u.reply.code != 0) {
+    if (reply->u.reply.code != 0)
         return;
-    }
     reply->u.reply.code = ERR_UNAVAILABLE;
-    reply->u.reply.text = "this node stood still for a while, so it can promise nothing: this may have been done; try again";
+    reply->u.reply.text =
+        "this node stood still for a while, so it can promise nothing: this may have been done; try again";
 }
 
 /* Publishes, then gives the replies that were there when it began. A hook may feed events: what they add waits. */
@@ -248,9 +235,8 @@ static bool give_replies(struct core *c, const struct core_time *t)
             c->kept.items[left++] = x;
             continue;
         }
-        if (is_outrun) {
+        if (is_outrun)
             doubt(&x);
-        }
         c->hooks.reply(c->hooks.arg, &x);
         description_unref(x.u.reply.desc);
     }
@@ -263,9 +249,8 @@ static bool give_replies(struct core *c, const struct core_time *t)
 /* Room for one more kept effect, if need be by giving out what is there. */
 static bool make_room(struct core *c, const struct core_time *t)
 {
-    if (c->kept.n < c->kept.cap) {
+    if (c->kept.n < c->kept.cap)
         return true;
-    }
     struct effect *items = realloc(c->kept.items, 2 * c->kept.cap * sizeof(*items));
     if (items != NULL) {
         c->kept.items = items;
@@ -294,9 +279,8 @@ static void keep_closed(struct core *c, uint64_t session)
     if (c->closed_n == c->closed_cap) {
         size_t cap = c->closed_cap == 0 ? 16 : c->closed_cap * 2;
         uint64_t *closed = realloc(c->closed, cap * sizeof(*closed));
-        if (closed == NULL) {
+        if (closed == NULL)
             return; /* its leases end at their own time */
-        }
         c->closed = closed;
         c->closed_cap = cap;
     }
@@ -307,9 +291,8 @@ void core_event(struct core *c, const struct event *ev, const struct core_time *
 {
     c->has_work = true;
     bool has_room = make_room(c, t);
-    if (!(c->is_blind && ev->request != 0) && feed(c, ev, t) == 0) {
+    if (!(c->is_blind && ev->request != 0) && feed(c, ev, t) == 0)
         return;
-    }
     if (ev->type == EVENT_SESSION_CLOSED) {
         keep_closed(c, ev->u.closed.session);
     } else if (ev->request != 0) {
@@ -317,20 +300,18 @@ void core_event(struct core *c, const struct event *ev, const struct core_time *
             .type = EFFECT_REPLY,
             .u.reply = {.request = ev->request, .code = ERR_UNAVAILABLE, .text = "out of memory"},
         };
-        if (has_room) {
+        if (has_room)
             c->kept.items[c->kept.n++] = no;
-        } else {
+        else
             c->hooks.reply(c->hooks.arg, &no);
-        }
     }
 }
 
 void core_renewals(struct core *c, struct event *renewals, size_t n, const struct core_time *t)
 {
     registry_look_ahead(c->parts.registry, renewals, n);
-    for (size_t i = 0; i < n; i++) {
+    for (size_t i = 0; i < n; i++)
         core_event(c, &renewals[i], t);
-    }
 }
 
 static int feed_refused(struct core *c, uint64_t ticket, const struct core_time *t)
@@ -379,9 +360,8 @@ void core_probe_done(struct core *c, uint64_t probe, enum check_status status, c
                      const struct core_time *t)
 {
     struct event ev;
-    if (health_done(c->parts.health, probe, status, output, t->now_ms, &ev)) {
+    if (health_done(c->parts.health, probe, status, output, t->now_ms, &ev))
         core_event(c, &ev, t); /* without memory this result is lost; the next probe brings another */
-    }
     c->has_work = true;
 }
 
@@ -391,9 +371,8 @@ static bool feed_closed(struct core *c, const struct core_time *t)
 {
     while (c->closed_n > 0) {
         struct event ev = {.type = EVENT_SESSION_CLOSED, .u.closed.session = c->closed[c->closed_n - 1]};
-        if (feed(c, &ev, t) != 0) {
+        if (feed(c, &ev, t) != 0)
             return false;
-        }
         c->closed_n--;
     }
     return true;
@@ -405,12 +384,10 @@ static bool feed_all_refused(struct core *c, const struct core_time *t)
 {
     size_t n = c->n_refused;
     for (size_t i = 0; n > 0 && i < c->kept.n; n--) {
-        while (c->kept.items[i].type != EFFECT_PERSIST) {
+        while (c->kept.items[i].type != EFFECT_PERSIST)
             i++;
-        }
-        if (feed_refused(c, c->kept.items[i].u.persist.ticket, t) != 0) {
+        if (feed_refused(c, c->kept.items[i].u.persist.ticket, t) != 0)
             return false;
-        }
         c->n_refused--;
         memmove(&c->kept.items[i], &c->kept.items[i + 1], (c->kept.n - i - 1) * sizeof(c->kept.items[0]));
         c->kept.n--;
@@ -431,14 +408,12 @@ static bool feed_news(struct core *c, size_t max, const struct core_time *t)
         if (c->news_at == c->news_n) {
             c->news_at = 0;
             c->news_n = c->parts.store_vtable->poll(c->parts.store, c->news, NEWS_BATCH);
-            if (c->news_n == 0) {
+            if (c->news_n == 0)
                 return true;
-            }
         }
         const struct event ev = {.type = EVENT_STORE, .u.news = &c->news[c->news_at]};
-        if (!is_idle(ev.u.news) && feed(c, &ev, t) != 0) {
+        if (!is_idle(ev.u.news) && feed(c, &ev, t) != 0)
             return false;
-        }
         c->news_at++;
     }
     return false;
@@ -449,9 +424,8 @@ static bool feed_hosts(struct core *c, const struct core_time *t)
 {
     struct event ev;
     for (int n = 0; c->parts.residents != NULL && residents_next(c->parts.residents, &ev); n++) {
-        if (n == HOSTS_TURN || feed(c, &ev, t) != 0) {
+        if (n == HOSTS_TURN || feed(c, &ev, t) != 0)
             return false;
-        }
         residents_took(c->parts.residents);
     }
     return true;
@@ -460,12 +434,11 @@ static bool feed_hosts(struct core *c, const struct core_time *t)
 static void start_probes(struct core *c, const struct core_time *t)
 {
     if (c->must_resync && c->retry_ms == 0) {
-        c->must_resync = health_resync(c->parts.health, c->parts.registry, t->now_ms) != 0 ||
-                         (c->parts.residents != NULL &&
-                          residents_resync(c->parts.residents, c->parts.registry, t->mono_ms) != 0);
-        if (c->must_resync) {
+        c->must_resync =
+            health_resync(c->parts.health, c->parts.registry, t->now_ms) != 0 ||
+            (c->parts.residents != NULL && residents_resync(c->parts.residents, c->parts.registry, t->mono_ms) != 0);
+        if (c->must_resync)
             short_of_memory(c, t);
-        }
     }
     /* One batch a turn, since a start may be a fork; if more is due core_next_ms says so. */
     struct probe_job jobs[PROBE_BATCH];
@@ -489,9 +462,8 @@ static void give_back_spare(struct core *c)
 
 void core_begin(struct core *c, const struct core_time *t)
 {
-    if (!c->parts.store_vtable->is_shared) {
+    if (!c->parts.store_vtable->is_shared)
         return; /* what it has to tell changes nothing for the requests to come */
-    }
     c->is_blind = !feed_news(c, SIZE_MAX, t);
     c->n_writes = 0; /* of others */
 }
@@ -506,12 +478,10 @@ void core_turn(struct core *c, const struct core_time *t)
          * it persists in memory is committed in the same turn. */
         is_done = feed(c, &(struct event){.type = EVENT_TIME}, t) == 0 && is_done && feed_news(c, NEWS_TURN, t);
     }
-    if (!is_done || c->n_refused > 0) {
+    if (!is_done || c->n_refused > 0)
         c->has_work = true;
-    }
-    if (!give_replies(c, t)) {
+    if (!give_replies(c, t))
         c->has_work = true;
-    }
     c->n_writes = 0;
     give_back_spare(c);
     if (c->has_changes) {
@@ -528,13 +498,11 @@ static uint64_t earlier(uint64_t a, uint64_t b)
 
 uint64_t core_next_ms(const struct core *c)
 {
-    if (c->retry_ms != 0) {
+    if (c->retry_ms != 0)
         return c->retry_ms; /* whatever is due would fail again */
-    }
     struct event news;
-    if (c->has_work || (c->parts.residents != NULL && residents_next(c->parts.residents, &news))) {
+    if (c->has_work || (c->parts.residents != NULL && residents_next(c->parts.residents, &news)))
         return 0;
-    }
     uint64_t next = earlier(registry_next_ms(c->parts.registry), publish_next_ms(c->parts.publisher));
     return earlier(next, health_next_ms(c->parts.health));
 }

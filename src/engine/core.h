@@ -61,18 +61,19 @@ struct core_time {
 /* ERR_NOMEM. Frees none of its parts. */
 int core_new(const struct core_parts *parts, const struct core_hooks *hooks, struct core **out) MUST_CHECK;
 void core_free(struct core *c);
-/* The beginning of a loop turn, before any request of it is fed: takes all that a shared store has to tell, because that may be
- * that nothing can be promised. How much it is in a turn is the store's to bound. Does nothing with other stores. */
+/* The beginning of a loop turn, before any request of it is fed: takes all that a shared store has to tell, because
+ * that may be that nothing can be promised. How much it is in a turn is the store's to bound. Does nothing with other
+ * stores. */
 void core_begin(struct core *c, const struct core_time *t);
 /* Feeds an event; its reply (ERR_UNAVAILABLE if memory is short) comes at the end of the turn. */
 void core_event(struct core *c, const struct event *ev, const struct core_time *t);
 /* The same for n renewals, faster than one by one. */
 void core_renewals(struct core *c, struct event *renewals, size_t n, const struct core_time *t);
-/* The turn has as many changes as it can carry through in about ten milliseconds; further requests should wait for the next
- * one. Never true right after core_turn. */
+/* The turn has as many changes as it can carry through in about ten milliseconds; further requests should wait for the
+ * next one. Never true right after core_turn. */
 bool core_is_full(const struct core *c);
-/* registry_restore, before the first turn: what it brings back is published and probed, and is no change that anybody is
- * told of. Errors as there. */
+/* registry_restore, before the first turn: what it brings back is published and probed, and is no change that anybody
+ * is told of. Errors as there. */
 int core_restore(struct core *c, const struct store_record *rec, const struct core_time *t) MUST_CHECK;
 /* No file defines this instance any more: the store's note of how it was goes. */
 void core_forget(struct core *c, const char *service, const char *id);
@@ -80,7 +81,8 @@ void core_forget(struct core *c, const char *service, const char *id);
 void core_effects(struct core *c, struct effects *x, const struct core_time *t);
 void core_probe_done(struct core *c, uint64_t probe, enum check_status status, const char *output,
                      const struct core_time *t);
-/* The end of a loop turn: news of the store, one slice of deadlines, publication, replies, the watchers, probes to start. */
+/* The end of a loop turn: news of the store, one slice of deadlines, publication, replies, the watchers, probes to
+ * start. */
 void core_turn(struct core *c, const struct core_time *t);
 /* Lease clock: when core_turn has work without an event; 0: at once; UINT64_MAX: none. */
 uint64_t core_next_ms(const struct core *c);

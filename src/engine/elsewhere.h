@@ -1,5 +1,5 @@
-/* Which other clusters are asked for a name that nobody here can serve: decision 356. It lies in bodies and domains, and is
- * read by forward_ask. */
+/* Which other clusters are asked for a name that nobody here can serve: decision 356. It lies in bodies and domains,
+ * and is read by forward_ask. */
 #ifndef ENGINE_ELSEWHERE_H
 #define ENGINE_ELSEWHERE_H
 

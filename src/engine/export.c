@@ -1,10 +1,10 @@
 /* Which keys are to be there.
  *
- * The happy path: an instance changes, its key in each form is due, and is written at the end of the turn. Who becomes the
- * writer walks over the registry once, a slice in each turn.
+ * The happy path: an instance changes, its key in each form is due, and is written at the end of the turn. Who becomes
+ * the writer walks over the registry once, a slice in each turn.
  *
- * What can go wrong: options of services change, or their guard begins, and with it what is answered of many: another walk.
- * Memory runs out: another walk, later; to take a key away needs none. */
+ * What can go wrong: options of services change, or their guard begins, and with it what is answered of many: another
+ * walk. Memory runs out: another walk, later; to take a key away needs none. */
 #include "engine/export_private.h"
 
 #include <stdlib.h>
@@ -49,7 +49,8 @@ static struct export_key *find(const struct export *x, const char *key, size_t l
     return NULL;
 }
 
-static struct export_key *make(struct export *x, const struct import_source *s, const char *key, size_t len, uint64_t hash)
+static struct export_key *make(struct export *x, const struct import_source *s, const char *key, size_t len,
+                               uint64_t hash)
 {
     struct export_key *k = calloc(1, sizeof(*k) + len);
     if (k == NULL)
@@ -166,8 +167,8 @@ static void forget(struct export *x)
     }
 }
 
-int export_new(const struct export_options *o, const struct export_sink *sink, struct registry *registry, struct etcd *etcd,
-               struct export **out)
+int export_new(const struct export_options *o, const struct export_sink *sink, struct registry *registry,
+               struct etcd *etcd, struct export **out)
 {
     struct export *x = calloc(1, sizeof(*x) + o->n_sources * sizeof(x->sources[0]));
     if (x == NULL)

@@ -2,11 +2,11 @@
  *
  *     registry: changes, and a walk over all ──► keys that are to be there ──► batches, each key compared ──► etcd
  *
- * What is answered by DNS is written, because those who read the keys know no states: an instance that fails its checks has
- * none. All keys hang on one etcd lease, which is kept alive, so they go when nobody keeps them. Each is compared with what
- * is there before it is written, and looked at once in a while after. The last part of each key begins with IMPORT_OWN, so
- * that nobody imports them; what was imported is not written. A pure step: time is an argument, and etcd is a table of
- * functions (cluster/etcd.h). Control thread only. */
+ * What is answered by DNS is written, because those who read the keys know no states: an instance that fails its checks
+ * has none. All keys hang on one etcd lease, which is kept alive, so they go when nobody keeps them. Each is compared
+ * with what is there before it is written, and looked at once in a while after. The last part of each key begins with
+ * IMPORT_OWN, so that nobody imports them; what was imported is not written. A pure step: time is an argument, and etcd
+ * is a table of functions (cluster/etcd.h). Control thread only. */
 #ifndef ENGINE_EXPORT_H
 #define ENGINE_EXPORT_H
 
@@ -16,7 +16,8 @@
 #define EXPORT_KEY_MAX (IMPORT_KEY_MAX + SERVICE_NAME_MAX + INSTANCE_ID_MAX + 2)
 
 /* The key of an instance, without a zero; its length. 0: `s` is for other services. */
-size_t export_key(const struct import_source *s, const struct service *service, const char *id, char out[EXPORT_KEY_MAX]);
+size_t export_key(const struct import_source *s, const struct service *service, const char *id,
+                  char out[EXPORT_KEY_MAX]);
 /* What it says. `ttl_s`: how long DNS answers hold; only SkyDNS has a word for that. */
 void export_value(const struct import_source *s, const struct description *d, uint32_t ttl_s, struct buf *out);
 
@@ -36,14 +37,15 @@ struct export_options {
 struct export;
 
 /* `registry` and `etcd` are borrowed. ERR_NOMEM. */
-int export_new(const struct export_options *o, const struct export_sink *sink, struct registry *registry, struct etcd *etcd,
-               struct export **out) MUST_CHECK;
-/* The keys stay until their lease ends, so that a restart is no news to anybody. Before the registry; calls on their way must
- * not end after it. NULL is allowed. */
+int export_new(const struct export_options *o, const struct export_sink *sink, struct registry *registry,
+               struct etcd *etcd, struct export **out) MUST_CHECK;
+/* The keys stay until their lease ends, so that a restart is no news to anybody. Before the registry; calls on their
+ * way must not end after it. NULL is allowed. */
 void export_free(struct export *x);
 /* An EFFECT_CHANGE, when it takes effect. */
 void export_change(struct export *x, const struct effect *change);
-/* Does what is due; and when that is the next time: UINT64_MAX: when woken. `is_writer`: this process and no other one writes. */
+/* Does what is due; and when that is the next time: UINT64_MAX: when woken. `is_writer`: this process and no other one
+ * writes. */
 void export_turn(struct export *x, bool is_writer, uint64_t now_ms);
 uint64_t export_next_ms(const struct export *x);
 

@@ -4,7 +4,8 @@
  *     endpoints  /services/web/rollcall-a               {"Op":0,"Addr":"10.0.0.5:8080","Metadata":null}
  *     plain      /svc/web/rollcall-a                    10.0.0.5:8080
  *
- * An instance is one key and one address, of IPv4 if it has one: two keys would get it twice its share of the clients. */
+ * An instance is one key and one address, of IPv4 if it has one: two keys would get it twice its share of the
+ * clients. */
 #include <ctype.h>
 #include <inttypes.h>
 #include <stdio.h>
@@ -17,8 +18,8 @@
 #define LABEL_MAX 63 /* RFC 1035 section 2.3.4: CoreDNS makes a name of the key */
 #define LONG_KEPT 37 /* of an id that is too long behind IMPORT_OWN */
 
-/* What SkyDNS takes for a priority and a weight that nobody gave. Ours are 0 and 1. So instances that are registered here
- * and those that others write get equal shares. */
+/* What SkyDNS takes for a priority and a weight that nobody gave. Ours are 0 and 1. So instances that are registered
+ * here and those that others write get equal shares. */
 #define SKYDNS_PRIORITY 10
 #define SKYDNS_WEIGHT   100
 
@@ -50,7 +51,8 @@ static bool is_for(const struct import_source *s, const struct service *service)
     return strcmp(label_fold(name, folded), service->folded) == 0;
 }
 
-size_t export_key(const struct import_source *s, const struct service *service, const char *id, char out[EXPORT_KEY_MAX])
+size_t export_key(const struct import_source *s, const struct service *service, const char *id,
+                  char out[EXPORT_KEY_MAX])
 {
     if (!is_for(s, service))
         return 0;
@@ -75,7 +77,8 @@ static void add_pair(const struct description *d, struct buf *out)
         buf_printf(out, strchr(address, ':') != NULL ? "[%s]:%u" : "%s:%u", address, d->port);
 }
 
-/* Metadata stays null: Go clients get a map from an object there, and those of gRPC that compare it end with a panic. */
+/* Metadata stays null: Go clients get a map from an object there, and those of gRPC that compare it end with a
+ * panic. */
 static void add_endpoint(const struct description *d, struct buf *out)
 {
     buf_puts(out, "{\"Op\":0,\"Addr\":\"");

@@ -21,7 +21,8 @@ struct export_key {
     char key[];
 };
 
-struct export {
+struct export
+{
     struct export_options options;
     struct export_sink sink;
     struct registry *registry;
@@ -37,12 +38,12 @@ struct export {
     bool is_walking;
     uint64_t walk_ms; /* when to begin again; UINT64_MAX: no need */
 
-    int64_t lease;  /* 0: none yet */
-    int64_t former;      /* of another writer, with keys that are to be on ours; 0: none */
-    uint64_t former_ms;  /* not before: to keep it */
-    bool has_taken_over; /* all keys are on our lease, or were once */
+    int64_t lease;               /* 0: none yet */
+    int64_t former;              /* of another writer, with keys that are to be on ours; 0: none */
+    uint64_t former_ms;          /* not before: to keep it */
+    bool has_taken_over;         /* all keys are on our lease, or were once */
     uint64_t lease_ms, write_ms; /* not before these */
-    uint64_t doubt_ms; /* until then a write that nobody knows of may still be done */
+    uint64_t doubt_ms;           /* until then a write that nobody knows of may still be done */
     bool is_leasing, is_writing, is_failing;
     struct export_key *batch[EXPORT_BATCH]; /* on its way; NULL: forgotten meanwhile */
     size_t n_batch;

@@ -6,23 +6,23 @@
  *     then       put or delete
  *     otherwise  get: it is due again, and compared with that
  *
- * So whatever was sent before and arrives late changes nothing: a put by a process that had this office before, or one whose
- * answer was lost.
+ * So whatever was sent before and arrives late changes nothing: a put by a process that had this office before, or one
+ * whose answer was lost.
  *
- * What can go wrong: an answer is lost. All of its keys are due again. Where a put was to make a key, and the key is to go
- * now, nothing is there either way, so the late put would find what it compares with: such a key is taken away once more
- * LOOK_MS later. The lease ends, because etcd was away: another one, and all is written again. Who had this office before
- * left so many keys that their lease would end before all have ours: it is kept alive until then. Somebody changes or
- * deletes a key of ours: each is looked at every LOOK_MS. If another registry writes the same key, who wrote last has it,
- * as its lease tells; the other one writes when it is gone. */
+ * What can go wrong: an answer is lost. All of its keys are due again. Where a put was to make a key, and the key is to
+ * go now, nothing is there either way, so the late put would find what it compares with: such a key is taken away once
+ * more LOOK_MS later. The lease ends, because etcd was away: another one, and all is written again. Who had this office
+ * before left so many keys that their lease would end before all have ours: it is kept alive until then. Somebody
+ * changes or deletes a key of ours: each is looked at every LOOK_MS. If another registry writes the same key, who wrote
+ * last has it, as its lease tells; the other one writes when it is gone. */
 #include "engine/export_private.h"
 
 #include <string.h>
 
-#define CALL_MS  5000
-#define PAUSE_MS 1000 /* after something has failed */
-#define LOOK_MS  60000
-#define RENEWALS 3    /* of the lease in its time */
+#define CALL_MS   5000
+#define PAUSE_MS  1000 /* after something has failed */
+#define LOOK_MS   60000
+#define RENEWALS  3    /* of the lease in its time */
 #define FORMER_MS 5000 /* between two renewals of another writer's */
 
 /* ── telling ── */
@@ -121,7 +121,8 @@ static void end(struct export *x, struct export_key *k)
 /* `kv`: what is there in place of what was expected; NULL: nothing. */
 static void take_found(struct export *x, struct export_key *k, const struct etcd_kv *kv)
 {
-    bool is_ours = kv != NULL && (kv->lease == x->lease || kv->lease == 0); /* a copy that somebody made has none, and would stay */
+    /* a copy that somebody made has none, and would stay */
+    bool is_ours = kv != NULL && (kv->lease == x->lease || kv->lease == 0);
     if (kv != NULL && !is_ours)
         x->former = kv->lease;
     if (k->is_said && kv != NULL && (kv->mod_revision == k->mod || !is_ours)) {
@@ -195,7 +196,11 @@ static void prepare(struct export *x, struct export_key *k, struct parts *p)
         p->change.lease = k->lease = x->lease;
     }
     p->compare = (struct etcd_compare){ETCD_MOD, k->key, k->len, k->mod};
-    p->txn = (struct etcd_txn){.compares = &p->compare, .n_compares = 1, .then = &p->change, .n_then = 1, .otherwise = &p->get,
+    p->txn = (struct etcd_txn){.compares = &p->compare,
+                               .n_compares = 1,
+                               .then = &p->change,
+                               .n_then = 1,
+                               .otherwise = &p->get,
                                .n_otherwise = 1};
 }
 
@@ -206,7 +211,9 @@ static struct list *next_due(const struct export *x, bool is_first)
     if (!list_is_empty(&x->due))
         return x->due.next;
     uint64_t age_ms = is_first ? LOOK_MS : LOOK_MS / 2;
-    return oldest != &x->settled && x->now_ms >= CONTAINER_OF(oldest, struct export_key, link)->seen_ms + age_ms ? oldest : NULL;
+    return oldest != &x->settled && x->now_ms >= CONTAINER_OF(oldest, struct export_key, link)->seen_ms + age_ms
+               ? oldest
+               : NULL;
 }
 
 static void send(struct export *x)

@@ -4,7 +4,8 @@
  * Who asks for what is on its way already joins those who wait for it: a thousand clients with one question are one
  * query. A client may wait for as many questions as are still free: alone it gets half of all, and there is always room
  * for another one. What is too much is SERVFAIL at once, so that the client asks elsewhere. While more than half of all
- * places are taken nobody keeps one for long: many clients together cannot fill them with names that nobody answers for. */
+ * places are taken nobody keeps one for long: many clients together cannot fill them with names that nobody answers
+ * for. */
 #include "engine/forward_private.h"
 
 #include <stdlib.h>
@@ -96,7 +97,8 @@ static struct forward_flight *flight_new(struct forward *f)
     return fl;
 }
 
-static void flight_begin(struct forward *f, struct forward_flight *fl, const struct forward_route *route, uint64_t now_ms)
+static void flight_begin(struct forward *f, struct forward_flight *fl, const struct forward_route *route,
+                         uint64_t now_ms)
 {
     fl->route = route;
     fl->servers = fl->untried = forward_servers_of(f, &fl->query, route);
@@ -197,7 +199,8 @@ void forward_land(struct forward *f, struct forward_flight *fl, uint8_t *packet,
     struct list others;
     uint32_t servers = fl->servers;
     bool is_test = fl->route == &f->test_route;
-    bool is_suspect = fl->is_joined && is_root(fl->route) && (fl->is_stale || (packet[3] & DNS_RCODE_MASK) == DNS_SERVFAIL);
+    bool is_suspect =
+        fl->is_joined && is_root(fl->route) && (fl->is_stale || (packet[3] & DNS_RCODE_MASK) == DNS_SERVFAIL);
     list_init(&others);
     flight_end(f, fl);
     while (!list_is_empty(&fl->waiters)) {
@@ -322,7 +325,8 @@ static struct forward_waiter *wait_for(struct forward *f, const struct forward_q
 }
 
 static size_t join(struct forward *f, const struct forward_question *ask, const struct question *q,
-                   const struct forward_query *query, const struct forward_route *route, uint64_t now_ms, uint32_t *waiter)
+                   const struct forward_query *query, const struct forward_route *route, uint64_t now_ms,
+                   uint32_t *waiter)
 {
     struct forward_waiter *w = wait_for(f, ask, q, query);
     if (w == NULL)
@@ -333,7 +337,8 @@ static size_t join(struct forward *f, const struct forward_question *ask, const 
     return 0;
 }
 
-void forward_prefetch(struct forward *f, const struct forward_query *query, const struct forward_route *route, uint64_t now_ms)
+void forward_prefetch(struct forward *f, const struct forward_query *query, const struct forward_route *route,
+                      uint64_t now_ms)
 {
     if (route == NULL || f->n_prefetches == FORWARD_PREFETCHES || flight_find(f, query) != NULL)
         return;
@@ -418,7 +423,8 @@ static size_t ask_clusters(struct forward *f, const struct forward_question *ask
 }
 
 /* A cluster is asked without RD, whatever the client says. NULL: the question is for none. */
-static const struct forward_route *find_cluster(const struct forward *f, const struct question *q, struct forward_query *query)
+static const struct forward_route *find_cluster(const struct forward *f, const struct question *q,
+                                                struct forward_query *query)
 {
     const struct forward_route *route = f->has_clusters ? forward_route_find(&f->o, q->exact, q->name_len) : NULL;
     if (route == NULL || !route->is_cluster)
@@ -503,8 +509,8 @@ int forward_new(const struct forward_hooks *hooks, uint32_t outstanding, uint64_
     f->failovers = calloc(outstanding, sizeof(*f->failovers));
     f->all_flights = calloc(outstanding + FORWARD_PREFETCHES, sizeof(*f->all_flights));
     f->cache = forward_cache_new(f->key);
-    if (f->waiters == NULL || f->failovers == NULL || f->cache == NULL || f->all_flights == NULL || map_init(&f->flights) != 0 ||
-        map_init(&f->tries) != 0) {
+    if (f->waiters == NULL || f->failovers == NULL || f->cache == NULL || f->all_flights == NULL ||
+        map_init(&f->flights) != 0 || map_init(&f->tries) != 0) {
         forward_free(f);
         return ERR_NOMEM;
     }

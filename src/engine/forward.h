@@ -1,12 +1,13 @@
 /* Questions outside our domains: to whom they go, when they are asked again, and whose answer is believed. One for each
- * worker; a pure step: time is an argument, and sockets are the driver's (io/forwarder.h), which is told by hooks what to do.
+ * worker; a pure step: time is an argument, and sockets are the driver's (io/forwarder.h), which is told by hooks what
+ * to do.
  *
  *     forward_ask ──► answered at once: what the cache has, and names that never leave this host
  *                 └─► a flight: one question on its way, and everybody who waits for the same one
  *                        └─► tries: an id of its own each, on a path to one server
  *
- * A path is a socket. Each server has several, with ports that nobody can guess; they are replaced after a while. An answer
- * counts if it comes on the path, with the id and the question of a try that is open. */
+ * A path is a socket. Each server has several, with ports that nobody can guess; they are replaced after a while. An
+ * answer counts if it comes on the path, with the id and the question of a try that is open. */
 #ifndef ENGINE_FORWARD_H
 #define ENGINE_FORWARD_H
 
@@ -35,8 +36,8 @@ struct forward_route {
     struct dns_name as;     /* folded exact: what the servers call it; len 0: the same */
     uint32_t number;        /* by which service_policy.failover names it */
     uint32_t servers;       /* bit i: servers[i]; 0: what is in the domain is refused */
-    /* 1: the domain is a part of ours that another cluster has. It is asked without RD for what it has itself, and is there
-     * within a second or not at all. */
+    /* 1: the domain is a part of ours that another cluster has. It is asked without RD for what it has itself, and is
+     * there within a second or not at all. */
     uint32_t is_cluster;
 };
 
@@ -50,7 +51,8 @@ struct forward_options {
     bool has_random_case;
     size_t cache_bytes; /* for answers that are kept; 0: none are */
     uint64_t stale_ms;  /* how long after their time they are given if no upstream answers */
-    uint64_t mark;      /* of this process, for all who see its questions; 0: it does not look for servers that ask it in turn */
+    /* of this process, for all who see its questions; 0: it does not look for servers that ask it in turn */
+    uint64_t mark;
 };
 
 /* The route of the longest domain that a name is in; NULL: none. `exact`: the name in wire form, folded exact. */
@@ -65,8 +67,8 @@ struct forward_hooks {
     void (*send)(void *arg, uint32_t path, const uint8_t *query, size_t len);
     /* The answer for somebody who waits; never called by forward_ask. The packet may be written to. */
     void (*reply)(void *arg, uint32_t waiter, uint8_t *packet, size_t len);
-    /* Answers a query without RD, of `len` bytes in room for `cap`, from what this server has itself. 0: it cannot. Used where
-     * forward_question.elsewhere is. */
+    /* Answers a query without RD, of `len` bytes in room for `cap`, from what this server has itself. 0: it cannot.
+     * Used where forward_question.elsewhere is. */
     size_t (*answer)(void *arg, uint8_t *packet, size_t len, size_t cap, bool is_tcp);
     /* Bits that nobody can guess: ids and choices of paths depend on them. */
     uint64_t (*draw)(void *arg);
@@ -105,16 +107,18 @@ struct forward_health {
     uint32_t silent; /* queries without an answer since its last one */
     uint32_t errors; /* answers in a row that were errors; `rcode`: the last one */
     uint32_t rcode;
-    bool is_loop;    /* it asks us for what we ask it, and is asked for nothing */
+    bool is_loop; /* it asks us for what we ask it, and is asked for nothing */
 };
 
 struct forward;
 
 /* At most `outstanding` questions are on their way, and nobody has more of them than are free. The hooks are copied.
  * ERR_NOMEM. */
-int forward_new(const struct forward_hooks *hooks, uint32_t outstanding, uint64_t now_ms, struct forward **out) MUST_CHECK;
+int forward_new(const struct forward_hooks *hooks, uint32_t outstanding, uint64_t now_ms,
+                struct forward **out) MUST_CHECK;
 void forward_free(struct forward *f); /* NULL is allowed; no hook is called */
-/* Other options: what is on its way is asked anew, and the cache forgets, if anything changed. There are no routes before the first call. */
+/* Other options: what is on its way is asked anew, and the cache forgets, if anything changed. There are no routes
+ * before the first call. */
 void forward_configure(struct forward *f, const struct forward_options *o, uint64_t now_ms);
 
 struct forward_question {
@@ -124,12 +128,13 @@ struct forward_question {
     bool is_tcp;
     struct cookie_client address; /* its cookie goes into the answer, if it sent one */
     bool has_no_ra;               /* the answer is to say so: other questions of this client are not forwarded */
-    /* A struct elsewhere of any alignment: clusters to ask one after the other. If none has somebody, the answer is what this
-     * server has itself. NULL: the name is asked for as it is. */
+    /* A struct elsewhere of any alignment: clusters to ask one after the other. If none has somebody, the answer is
+     * what this server has itself. NULL: the name is asked for as it is. */
     const void *elsewhere;
 };
 
-/* Returns the length of an answer that is there at once; 0: it will be given to `*waiter`, a number below `outstanding`. */
+/* Returns the length of an answer that is there at once; 0: it will be given to `*waiter`, a number below
+ * `outstanding`. */
 size_t forward_ask(struct forward *f, const struct forward_question *ask, uint64_t now_ms, uint32_t *waiter);
 /* Nobody waits any more. */
 void forward_forget(struct forward *f, uint32_t waiter);

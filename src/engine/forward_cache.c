@@ -4,8 +4,8 @@
  *     entry │ key: flags, type, folded name │ packet │ places of TTLs │
  *
  * The whole answer lives as long as its shortest TTL. What is not kept: truncated answers, failures, a TTL of 0,
- * answers without what was asked for and without the SOA that says for how long (RFC 2308 section 5), also where a CNAME leads
- * there, and what cannot be read to its end.
+ * answers without what was asked for and without the SOA that says for how long (RFC 2308 section 5), also where a
+ * CNAME leads there, and what cannot be read to its end.
  *
  * Of a failure only the fact is kept, for a second: a storm of questions for a name that fails is one query a second.
  * These facts have a table of their own, so that none of them takes the place of an answer. What fails over TCP may do

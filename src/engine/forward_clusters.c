@@ -1,16 +1,16 @@
-/* Names of ours that nobody here can serve: the clusters that may have somebody are asked one after the other, for the same name
- * in the part of our domain that is theirs.
+/* Names of ours that nobody here can serve: the clusters that may have somebody are asked one after the other, for the
+ * same name in the part of our domain that is theirs.
  *
  *     web.service.local ──► web.dc2.service.local ──► nobody ──► web.dc3.service.local ──► 10.3.0.1
  *          ▲                                                                                  │
  *          └──────────────── the owner is the name that was asked for ◄───────────────────────┘
  *
- * Each of these is an ordinary question with its place in the cache, so that all who ask are one query. Names that records
- * lead to stay what they are: they are found by way of us, too.
+ * Each of these is an ordinary question with its place in the cache, so that all who ask are one query. Names that
+ * records lead to stay what they are: they are found by way of us, too.
  *
- * What can go wrong: a cluster is silent. Who waits then waits for a second, once: after that it is passed over, and only
- * questions that nobody waits for find out that it is back. If none has anybody, the answer is our own, with a word about who
- * was asked. */
+ * What can go wrong: a cluster is silent. Who waits then waits for a second, once: after that it is passed over, and
+ * only questions that nobody waits for find out that it is back. If none has anybody, the answer is our own, with a
+ * word about who was asked. */
 #include "engine/forward_private.h"
 
 #include <stdio.h>
@@ -77,8 +77,9 @@ static size_t answer_again(struct forward *f, const struct forward_failover *o)
     return forward_write_status(&o->query, &status, f->copy);
 }
 
-/* What this server has itself, which is nobody, unless somebody came meanwhile: that answer may not be built yet. A name that
- * is known in another cluster is not denied: who hears that there is no such name does not ask for its other types. */
+/* What this server has itself, which is nobody, unless somebody came meanwhile: that answer may not be built yet. A
+ * name that is known in another cluster is not denied: who hears that there is no such name does not ask for its other
+ * types. */
 static size_t answer_ourselves(struct forward *f, const struct forward_waiter *w, const struct reason *why)
 {
     const struct forward_failover *o = &f->failovers[w - f->waiters];
@@ -109,7 +110,8 @@ static size_t answer_nobody(struct forward *f, const struct forward_waiter *w)
     return answer_ourselves(f, w, &why);
 }
 
-/* Theirs, for the name that was asked for here; the reason has its place before addresses that the client can ask for. */
+/* Theirs, for the name that was asked for here; the reason has its place before addresses that the client can ask
+ * for. */
 static size_t answer_theirs(struct forward *f, const struct forward_waiter *w, const struct forward_route *r,
                             const struct reason *why, const uint8_t *packet, size_t len)
 {
@@ -123,8 +125,12 @@ static size_t answer_theirs(struct forward *f, const struct forward_waiter *w, c
     memcpy(from.wire, theirs.bytes + DNS_HEADER_LEN, from.len);
     memcpy(to.wire, o->query.bytes + DNS_HEADER_LEN, to.len);
     bool has_opt = o->query.len > o->query.end;
-    const struct forward_renaming renaming = {
-        .from = &from, .to = &to, .is_whole = true, .ttl_max_s = o->where.ttl_s, .is_tcp = o->query.is_tcp, .has_no_opt = !has_opt};
+    const struct forward_renaming renaming = {.from = &from,
+                                              .to = &to,
+                                              .is_whole = true,
+                                              .ttl_max_s = o->where.ttl_s,
+                                              .is_tcp = o->query.is_tcp,
+                                              .has_no_opt = !has_opt};
     size_t n = forward_rename(&renaming, packet, len, f->copy, w->limit - (has_opt ? why->len : 0));
     if (n > 0 && (f->copy[2] & DNS_TC >> 8) != 0)
         n = forward_rename(&renaming, packet, len, f->copy, w->limit);

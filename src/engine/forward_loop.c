@@ -1,9 +1,9 @@
-/* Servers that ask each other in circles, as those of a cluster do whose hosts have all of them in resolv.conf. The question comes
- * back to who asked first, and joins its own flight: all wait for each other until their time is over.
+/* Servers that ask each other in circles, as those of a cluster do whose hosts have all of them in resolv.conf. The
+ * question comes back to who asked first, and joins its own flight: all wait for each other until their time is over.
  *
- * So if a question fails that somebody joined, each server that could be asked gets one that only this process answers. If that
- * answer comes, the server has asked us, by way of others perhaps. It may ask others beside us; if it has never been of help, it gets no
- * more questions until it does not.
+ * So if a question fails that somebody joined, each server that could be asked gets one that only this process answers.
+ * If that answer comes, the server has asked us, by way of others perhaps. It may ask others beside us; if it has never
+ * been of help, it gets no more questions until it does not.
  *
  * That is for all other names, the root's: who has a domain may well ask us for the rest. */
 #include <string.h>
@@ -13,7 +13,8 @@
 
 #define TEST_MS 30000 /* between two tests of a server */
 
-/* A top-level domain that nobody has. Resolvers answer those of RFC 6761 themselves. Nonce and mark are labels of 16 digits. */
+/* A top-level domain that nobody has. Resolvers answer those of RFC 6761 themselves. Nonce and mark are labels of 16
+ * digits. */
 static const uint8_t suffix[] = "\15rollcall-loop";
 #define LABEL_LEN 17
 #define NAME_LEN  (2 * LABEL_LEN + sizeof(suffix))
@@ -22,7 +23,7 @@ static void write_label(struct wire_writer *w, uint64_t n)
 {
     wire_write_u8(w, LABEL_LEN - 1);
     for (int shift = 60; shift >= 0; shift -= 4)
-        wire_write_u8(w, (uint8_t)"0123456789abcdef"[n >> shift & 15]);
+        wire_write_u8(w, (uint8_t) "0123456789abcdef"[n >> shift & 15]);
 }
 
 static void write_name(const struct forward *f, uint64_t nonce, uint8_t out[NAME_LEN])
@@ -106,8 +107,9 @@ void forward_loop_helped(struct forward *f, const struct forward_query *q, uint8
         atomic_store_explicit(&f->helpful, helpful | bit, memory_order_relaxed);
 }
 
-/* Tests, also those of others, go round as if nobody knew of any circle: else two that have found each other would ask each
- * other again. Who asks us may ask others, too: where nobody else is left, it is asked if it has ever been of help. */
+/* Tests, also those of others, go round as if nobody knew of any circle: else two that have found each other would ask
+ * each other again. Who asks us may ask others, too: where nobody else is left, it is asked if it has ever been of
+ * help. */
 uint32_t forward_servers_of(const struct forward *f, const struct forward_query *q, const struct forward_route *r)
 {
     if (r == NULL || r->domain.len > 1 || is_name_of_test(q))

@@ -1,12 +1,13 @@
 /* Shared by forward.c (questions and who waits for them), forward_try.c (asking, and whose answer it is),
- * forward_server.c (which server, on which path), forward_loop.c (servers that ask us in turn) and forward_clusters.c (names of
- * ours that others may have).
+ * forward_server.c (which server, on which path), forward_loop.c (servers that ask us in turn) and forward_clusters.c
+ * (names of ours that others may have).
  *
  *     waiter ─┐
  *     waiter ─┴─► flight ──► try {id} ──► path ──► server
  *                       └──► try {id} ──► path ──► another server
  *
- * A flight ends with the first good answer, or with its time. Its tries are all open until then: a late answer counts. */
+ * A flight ends with the first good answer, or with its time. Its tries are all open until then: a late answer
+ * counts. */
 #ifndef ENGINE_FORWARD_PRIVATE_H
 #define ENGINE_FORWARD_PRIVATE_H
 
@@ -21,11 +22,11 @@
 #include "engine/forward_cache.h"
 #include "engine/forward_wire.h"
 
-#define FORWARD_PREFETCHES 64 /* flights for which nobody waits, at most */
-#define FORWARD_SHARES 4096 /* clients are counted by a hash of so many values; two that share one share a share */
-#define FORWARD_PATHS  8    /* current ones of a server */
-#define FORWARD_ANSWERED 32
-#define FORWARD_OPEN   (FORWARD_TRIES_MAX + 2) /* tries of a flight that are open at a time */
+#define FORWARD_PREFETCHES 64   /* flights for which nobody waits, at most */
+#define FORWARD_SHARES     4096 /* clients are counted by a hash of so many values; two that share one share a share */
+#define FORWARD_PATHS      8    /* current ones of a server */
+#define FORWARD_ANSWERED   32
+#define FORWARD_OPEN       (FORWARD_TRIES_MAX + 2) /* tries of a flight that are open at a time */
 
 struct forward_waiter {
     struct list link; /* in its flight; or free */
@@ -61,7 +62,7 @@ struct forward_try {
 };
 
 struct forward_flight {
-    struct map_node node;     /* in f->flights, by question */
+    struct map_node node; /* in f->flights, by question */
     struct forward_flight *next_free;
     struct wheel_entry timer; /* to ask again, or to give up */
     struct list waiters;
@@ -70,13 +71,13 @@ struct forward_flight {
     uint64_t end_ms;
     const struct forward_route *route; /* NULL: there is none any more */
     uint16_t share;                    /* of who asked first; FORWARD_SHARES: nobody */
-    uint32_t servers, untried; /* who may be asked; and was not in this round */
+    uint32_t servers, untried;         /* who may be asked; and was not in this round */
     uint8_t n_tries, round;
-    bool is_over;    /* free, or about to be */
-    bool is_joined;  /* somebody has asked for the same while it was on its way */
+    bool is_over;     /* free, or about to be */
+    bool is_joined;   /* somebody has asked for the same while it was on its way */
     bool is_prefetch; /* it goes on when nobody waits */
     bool is_stale;    /* it ends with an old answer */
-    bool is_careful; /* somebody forges answers: asked over TCP, whoever it is for */
+    bool is_careful;  /* somebody forges answers: asked over TCP, whoever it is for */
     struct forward_try tries[FORWARD_OPEN];
 };
 
@@ -88,7 +89,7 @@ struct forward_path {
     uint32_t strays; /* packets beyond them that answer nothing */
     uint32_t n_answered;
     uint16_t answered[FORWARD_ANSWERED]; /* the latest ids, for answers that come twice */
-    uint16_t share; /* of the flight, if it is TCP */
+    uint16_t share;                      /* of the flight, if it is TCP */
     uint8_t server;
     bool is_open, is_tcp;
     bool is_current; /* may be used for more */
@@ -99,10 +100,10 @@ struct forward_peer { /* a server */
     _Atomic uint32_t errors, rcode; /* answers in a row that were no help, and what the last of them said */
     uint32_t deviation_us;
     uint32_t silent_tcp; /* as `silent`, over TCP, for questions that must go so: many firewalls let nobody use it */
-    uint64_t asked_ms, known_ms; /* known_ms: when it was last found to answer, or not to */
-    uint64_t sent_ms;            /* the last query over UDP */
-    uint64_t lost_ms;            /* when it last could not be reached */
-    uint64_t tested_ms;          /* whether it asks us in turn */
+    uint64_t asked_ms, known_ms;   /* known_ms: when it was last found to answer, or not to */
+    uint64_t sent_ms;              /* the last query over UDP */
+    uint64_t lost_ms;              /* when it last could not be reached */
+    uint64_t tested_ms;            /* whether it asks us in turn */
     uint16_t paths[FORWARD_PATHS]; /* FORWARD_NO_PATH: none yet */
 };
 
@@ -118,13 +119,13 @@ struct forward {
     uint64_t key;
     uint32_t n_waiters, n_busy, n_used; /* there are; those that wait; those that ever did */
     struct list free_waiters;
-    bool has_clusters; /* among the routes */
+    bool has_clusters;               /* among the routes */
     _Atomic uint32_t loops;          /* bit i: servers[i] asks us what we ask it */
     _Atomic uint32_t helpful;        /* bit i: servers[i] has ever given an answer that is of help */
     struct forward_route test_route; /* of questions that find that out */
     struct forward_waiter *waiters;
-    struct forward_failover *failovers; /* of each waiter */
-    struct forward_flight *all_flights; /* as many as waiters, and FORWARD_PREFETCHES */
+    struct forward_failover *failovers;  /* of each waiter */
+    struct forward_flight *all_flights;  /* as many as waiters, and FORWARD_PREFETCHES */
     struct forward_flight *free_flights; /* by next_free */
     uint32_t n_used_flights, n_prefetches;
     struct forward_cache *cache;
@@ -140,7 +141,8 @@ struct forward {
 
 /* Of `servers`, which is not 0, the one that will probably answer first. */
 uint8_t forward_server_best(const struct forward *f, uint32_t servers, bool is_tcp);
-/* One that nobody has asked for a while: it gets a question beside the best one, so that it is known how it does; -1: none. */
+/* One that nobody has asked for a while: it gets a question beside the best one, so that it is known how it does; -1:
+ * none. */
 int forward_server_due(const struct forward *f, uint32_t servers, uint64_t now_ms);
 /* How long to wait for it before somebody else is asked. */
 uint32_t forward_server_patience_ms(const struct forward *f, uint8_t server);
@@ -152,10 +154,11 @@ bool forward_servers_are_silent(const struct forward *f, uint32_t servers, bool 
 uint64_t forward_servers_rest_ms(const struct forward *f, uint32_t servers, uint64_t now_ms);
 /* `error`: 0: the answer was of help. */
 void forward_server_answered(struct forward *f, const struct forward_try *t, uint16_t error, uint64_t now_ms);
-/* A query of `sent_ms` is not answered. It counts if the server has said nothing at all since then: else it is the name that
- * nobody answers for. */
+/* A query of `sent_ms` is not answered. It counts if the server has said nothing at all since then: else it is the name
+ * that nobody answers for. */
 void forward_server_silent(struct forward *f, uint8_t server, uint64_t sent_ms, uint64_t now_ms);
-/* It is asked now: if it has said nothing since the last time, though others were faster and nobody waited, it was silent. */
+/* It is asked now: if it has said nothing since the last time, though others were faster and nobody waited, it was
+ * silent. */
 void forward_server_asked(struct forward *f, uint8_t server, uint64_t now_ms);
 /* An answer that nobody waits for any more. */
 void forward_server_heard(struct forward *f, uint8_t server, uint64_t now_ms);
@@ -186,7 +189,8 @@ void forward_fail(struct forward *f, struct forward_flight *fl, int ede, uint64_
 struct forward_flight *forward_flight_get(struct forward *f, const struct forward_query *query,
                                           const struct forward_route *route, uint16_t share, uint64_t now_ms);
 /* One that nobody waits for, unless there is one, or too many are. */
-void forward_prefetch(struct forward *f, const struct forward_query *query, const struct forward_route *route, uint64_t now_ms);
+void forward_prefetch(struct forward *f, const struct forward_query *query, const struct forward_route *route,
+                      uint64_t now_ms);
 
 /* ── forward_loop.c ── */
 
@@ -212,11 +216,11 @@ size_t forward_loop_answer(const struct forward *f, const struct forward_query *
 
 /* ── forward_clusters.c ── */
 
-/* Asks the next cluster that may have somebody. 0: the waiter is in a flight; else there is its answer, of this length, in
- * f->copy. */
+/* Asks the next cluster that may have somebody. 0: the waiter is in a flight; else there is its answer, of this length,
+ * in f->copy. */
 size_t forward_failover_next(struct forward *f, struct forward_waiter *w, uint64_t now_ms);
-/* The answer of the cluster that was asked last, as one to the question that came; into f->copy. 0: it has nobody. Somebody
- * without an address of the type that is asked for is somebody: the same cluster answers for all types. */
+/* The answer of the cluster that was asked last, as one to the question that came; into f->copy. 0: it has nobody.
+ * Somebody without an address of the type that is asked for is somebody: the same cluster answers for all types. */
 size_t forward_failover_take(struct forward *f, const struct forward_waiter *w, const uint8_t *packet, size_t len);
 
 #endif

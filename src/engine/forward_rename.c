@@ -1,6 +1,6 @@
 /* Every name is read to its end, renamed, and written: an owner with a pointer into the question where they end alike,
- * names in records without, because some clients take no pointers there (RFC 2782, RFC 3597 section 4). So an answer grows, and
- * what filled a packet may not fit into one any more. */
+ * names in records without, because some clients take no pointers there (RFC 2782, RFC 3597 section 4). So an answer
+ * grows, and what filled a packet may not fit into one any more. */
 #include "engine/forward_rename.h"
 
 #include "base/rng.h"
@@ -13,16 +13,16 @@
 struct job {
     const struct forward_renaming *r;
     const uint8_t *packet;
-    size_t len, at; /* read up to here */
-    bool is_bad;    /* it cannot be read */
+    size_t len, at;         /* read up to here */
+    bool is_bad;            /* it cannot be read */
     struct wire_writer out; /* failed: the record at hand has no room */
     size_t opt_room;
     const uint8_t *question; /* its name, as written */
     size_t question_len;
 };
 
-/* RFC 1035 section 4.1.4. Each pointer leads before the place of the one before it, so there is an end; and there are few, or
- * every record could cost a walk through the whole packet. */
+/* RFC 1035 section 4.1.4. Each pointer leads before the place of the one before it, so there is an end; and there are
+ * few, or every record could cost a walk through the whole packet. */
 static void read_name(struct job *j, struct dns_name *name)
 {
     size_t at = j->at, bound = at, len = 0, behind = 0;
@@ -76,12 +76,12 @@ static void put_owner(struct job *j, const struct dns_name *name)
 {
     const uint8_t *question = j->question;
     size_t at = 0, q = 0;
-    while (name->wire[at] != 0 && (name->len - at != j->question_len - q || memcmp(name->wire + at, question + q, name->len - at) != 0)) {
+    while (name->wire[at] != 0 &&
+           (name->len - at != j->question_len - q || memcmp(name->wire + at, question + q, name->len - at) != 0))
         if (name->len - at >= j->question_len - q)
             at += 1U + name->wire[at];
         else
             q += 1U + question[q];
-    }
     wire_write(&j->out, name->wire, at);
     if (name->wire[at] != 0)
         wire_write_u16(&j->out, (uint16_t)(0xc000 | (DNS_HEADER_LEN + q)));

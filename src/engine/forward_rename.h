@@ -18,12 +18,12 @@ struct forward_renaming {
     bool has_no_opt;                  /* an OPT is left out */
 };
 
-/* Returns the length; 0: the packet cannot be read. Names are changed where they stand in the question, as owners, and in records
- * that lead to others. Records that have no room in `cap` bytes are left out; an answer that lacks some gets TC unless it
- * goes over TCP. */
+/* Returns the length; 0: the packet cannot be read. Names are changed where they stand in the question, as owners, and
+ * in records that lead to others. Records that have no room in `cap` bytes are left out; an answer that lacks some gets
+ * TC unless it goes over TCP. */
 size_t forward_rename(const struct forward_renaming *r, const uint8_t *packet, size_t len, uint8_t *out, size_t cap);
-/* Lets another record be the first of an answer that forward_rename wrote: many clients take that one, and get the same packet.
- * SRV records are chosen by weight, among those of the first priority. */
+/* Lets another record be the first of an answer that forward_rename wrote: many clients take that one, and get the same
+ * packet. SRV records are chosen by weight, among those of the first priority. */
 void forward_rename_turn(uint8_t *packet, size_t len, uint64_t seed);
 
 #endif

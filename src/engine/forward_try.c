@@ -2,11 +2,13 @@
  *
  * A question goes to the best server; when that is silent for longer than it usually is, to the next one, and so on in
  * rounds, each more patient than the one before, up to `tries` times or until its time is over. An answer that is no
- * help (SERVFAIL, REFUSED, FORMERR) sends it to the next server at once, if there is one; what the last one says is passed on.
+ * help (SERVFAIL, REFUSED, FORMERR) sends it to the next server at once, if there is one; what the last one says is
+ * passed on.
  *
  * Whoever forges answers must guess the id and the port. Ids are random, ports too (forward_server.c), and a path on
- * which more packets answer nothing than can be late ones or doubles is given up: its questions go on over TCP, where there is
- * nothing to guess, or on another port if TCP is refused. So a flood of forged answers has some STRAYS_MAX shots and not 65536. */
+ * which more packets answer nothing than can be late ones or doubles is given up: its questions go on over TCP, where
+ * there is nothing to guess, or on another port if TCP is refused. So a flood of forged answers has some STRAYS_MAX
+ * shots and not 65536. */
 #include "engine/forward_private.h"
 
 #include "base/hash.h"
@@ -80,8 +82,8 @@ static bool is_over_tcp(const struct forward_flight *fl)
     return fl->query.is_tcp || fl->is_careful;
 }
 
-/* Is there a path over TCP? Servers that are silent hold theirs for as long as somebody waits. So when all are taken, the client
- * who has most gives his oldest to one who has less. */
+/* Is there a path over TCP? Servers that are silent hold theirs for as long as somebody waits. So when all are taken,
+ * the client who has most gives his oldest to one who has less. */
 static bool has_tcp_path(struct forward *f, const struct forward_flight *fl)
 {
     const struct forward_path *most = NULL;
@@ -247,8 +249,10 @@ static uint8_t *take_names(struct forward *f, const struct forward_flight *fl, u
     if (fl->route == NULL || fl->route->as.len == 0)
         return packet;
     const struct forward_query *q = &fl->query;
-    const struct forward_renaming r = {
-        .from = &fl->route->as, .to = &fl->route->domain, .ttl_max_s = UINT32_MAX, .is_tcp = q->is_tcp || fl->is_careful};
+    const struct forward_renaming r = {.from = &fl->route->as,
+                                       .to = &fl->route->domain,
+                                       .ttl_max_s = UINT32_MAX,
+                                       .is_tcp = q->is_tcp || fl->is_careful};
     size_t cap = r.is_tcp ? DNS_TCP_MAX : q->len > q->end ? DNS_UDP_MAX : DNS_UDP_MIN; /* as it was for the server */
     *len = forward_rename(&r, packet, *len, f->scratch, cap);
     if (*len == 0)

@@ -200,7 +200,8 @@ static size_t end(const struct forward_query *q, int ede, uint8_t *out, struct w
 size_t forward_write_status(const struct forward_query *q, const struct forward_status *status, uint8_t *out)
 {
     struct wire_writer w = begin(q, status, out);
-    if (status->rcode == DNS_FORMERR) /* RFC 6891 section 7: without an OPT the client knows that it may ask without one */
+    /* RFC 6891 section 7: without an OPT the client knows that it may ask without one */
+    if (status->rcode == DNS_FORMERR)
         return q->end;
     return end(q, status->ede, out, &w);
 }
@@ -219,6 +220,7 @@ struct forward_kept {
     const char *domain; /* in wire form; the root's byte is the string's end */
 };
 
+/* clang-format off */
 #define V4(labels) labels "\7in-addr\4arpa"
 #define V6(labels) labels "\3ip6\4arpa"
 #define ZERO8      "\1" "0" "\1" "0" "\1" "0" "\1" "0" "\1" "0" "\1" "0" "\1" "0" "\1" "0"
@@ -264,6 +266,7 @@ static const struct forward_kept table[] = {
     {KEPT_EMPTY, V6("\1" "b\1" "e\1" "f")},
     {KEPT_EMPTY, V6("\1" "8\1" "b\1" "d\1" "0\1" "1\1" "0\1" "0\1" "2")},
 };
+/* clang-format on */
 
 /* Only names below these are in the table: most others are done with after one look. */
 static bool is_top_of_table(const uint8_t *exact, size_t len)
@@ -338,13 +341,15 @@ static bool is_partial(const struct forward_query *q, const struct forward_kept 
     return n < all;
 }
 
-size_t forward_write_kept(const struct forward_query *q, uint16_t id, const struct forward_kept *kept, size_t at, uint8_t *out)
+size_t forward_write_kept(const struct forward_query *q, uint16_t id, const struct forward_kept *kept, size_t at,
+                          uint8_t *out)
 {
     uint16_t type = wire_get16(q->bytes + q->end - 4), apex = (uint16_t)(0xc000 | (DNS_HEADER_LEN + at));
     bool is_empty = kept->kind == KEPT_EMPTY;
     bool has_address = kept->kind == KEPT_LOOPBACK && (type == DNS_A || type == DNS_AAAA);
     bool has_apex = is_empty && at == 0 && (type == DNS_SOA || type == DNS_NS);
-    bool exists = kept->kind == KEPT_LOOPBACK || (at == 0 && kept->kind != KEPT_MISSING) || (is_empty && is_partial(q, kept));
+    bool exists =
+        kept->kind == KEPT_LOOPBACK || (at == 0 && kept->kind != KEPT_MISSING) || (is_empty && is_partial(q, kept));
     struct forward_status status = {.id = id, .flags = FORWARD_OURS, .rcode = exists ? DNS_NOERROR : DNS_NXDOMAIN};
     struct wire_writer w = begin(q, &status, out);
     if (has_address)

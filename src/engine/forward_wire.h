@@ -14,8 +14,8 @@
 #define FORWARD_QUERY_MAX (DNS_HEADER_LEN + DNS_NAME_MAX + 4 + DNS_OPT_LEN)
 
 struct forward_query {
-    uint16_t len, end; /* end: behind the question; less than len if there is an OPT */
-    bool is_tcp;       /* as the client came, so it goes on */
+    uint16_t len, end;                /* end: behind the question; less than len if there is an OPT */
+    bool is_tcp;                      /* as the client came, so it goes on */
     uint8_t bytes[FORWARD_QUERY_MAX]; /* the id is 0 */
 };
 

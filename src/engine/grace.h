@@ -6,8 +6,8 @@
  *
  * A reader holds pointers to published memory only while it is online, that is from one poll to the next. What was
  * unpublished before an epoch began is held by nobody when every reader is offline or came online in it. One grace
- * period runs at a time; what is retired meanwhile waits for the next one. Nothing here allocates, waits or has a thread
- * of its own: the control thread looks when it flushes.
+ * period runs at a time; what is retired meanwhile waits for the next one. Nothing here allocates, waits or has a
+ * thread of its own: the control thread looks when it flushes.
  *
  * A reader that stays online (its thread was stopped, or waits for a page from a disk) ends all this for as long: the
  * caller bounds what it retires meanwhile. */
@@ -39,8 +39,8 @@ void grace_online(const struct grace *g, struct grace_reader *r);
 void grace_offline(struct grace_reader *r);
 
 /* Control thread. Frees what the grace period that is over has waited for, and begins one for `*b`, if there is any and
- * none runs. Otherwise `*b` stays as it is and grows until a later flush. What was retired must have been unpublished by
- * release stores before. */
+ * none runs. Otherwise `*b` stays as it is and grows until a later flush. What was retired must have been unpublished
+ * by release stores before. */
 void grace_flush(struct grace *g, struct retire_batch *b);
 
 #endif

@@ -14,10 +14,10 @@
  * A running probe is a `struct run` that keeps alive everything the prober reads, because the instance may be replaced,
  * get other checks by a reload, or be freed with its service while the probe is under way.
  *
- * What can go wrong: the instance goes (its runs lose their slot and are dropped when they end, still counted as running
- * until then); no memory for a run (the slot stays first in the queue and is tried again after RETRY_MS); no memory for
- * a plan (reported; health_resync makes up for it); more due than max_probes (they wait in order of their due times, to
- * a tick of the wheel). */
+ * What can go wrong: the instance goes (its runs lose their slot and are dropped when they end, still counted as
+ * running until then); no memory for a run (the slot stays first in the queue and is tried again after RETRY_MS); no
+ * memory for a plan (reported; health_resync makes up for it); more due than max_probes (they wait in order of their
+ * due times, to a tick of the wheel). */
 #include "engine/health.h"
 
 #include <stdlib.h>
@@ -26,9 +26,9 @@
 #include "base/must.h"
 #include "base/wheel.h"
 
-#define RETRY_MS 100
-#define FIRST_GAP_US   500 /* between first probes, so that thousands of them leave the others their time */
-#define FIRST_AT_ONCE  64  /* but so many need not wait for each other */
+#define RETRY_MS      100
+#define FIRST_GAP_US  500 /* between first probes, so that thousands of them leave the others their time */
+#define FIRST_AT_ONCE 64  /* but so many need not wait for each other */
 
 const uint32_t health_late_ms[HEALTH_LATE_STEPS] = {10, 50, 200, 1000};
 
@@ -273,8 +273,8 @@ static struct run *run_new(struct health *h, struct slot *s, uint64_t now_ms)
     return run;
 }
 
-/* A slice of them: after a standstill there may be as many as there are checks. The rest waits in the wheel, where it is
- * due first, and is as late as it is when its turn comes. */
+/* A slice of them: after a standstill there may be as many as there are checks. The rest waits in the wheel, where it
+ * is due first, and is as late as it is when its turn comes. */
 static void take_due(struct health *h, uint64_t now_ms)
 {
     struct wheel_entry *e;

@@ -1,6 +1,7 @@
 /* Writes what is new once a second at most, whatever happens: a chunk is written anew as long as it grows.
  *
- * What can go wrong: a line of another version, or one that somebody has edited, is left out. No memory: the next second tries again. */
+ * What can go wrong: a line of another version, or one that somebody has edited, is left out. No memory: the next
+ * second tries again. */
 #include "engine/history.h"
 
 #include <inttypes.h>

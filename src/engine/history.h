@@ -1,5 +1,5 @@
-/* The history of notices, beside the registry (store_vtable.keep): what happened before a restart is still there after it. In a cluster
- * the leader writes it, and a node that starts begins with that.
+/* The history of notices, beside the registry (store_vtable.keep): what happened before a restart is still there after
+ * it. In a cluster the leader writes it, and a node that starts begins with that.
  *
  *     history/0000000007     lines of notices, the oldest first: engine/notice_line.h
  *     history/0000000008     grows to HISTORY_CHUNK bytes; then the next one begins, and the first of HISTORY_CHUNKS goes
@@ -30,7 +30,8 @@ struct history {
 void history_init(struct history *h, struct notices *n, const struct history_hooks *hooks);
 /* A value that was kept, in the order of their keys at the start; others are ignored. */
 void history_kept(struct history *h, const char *key, const void *value, size_t len);
-/* At the end of a turn, if this node writes it. Returns when there is work without an event (mono_ms; UINT64_MAX: never). */
+/* At the end of a turn, if this node writes it. Returns when there is work without an event (mono_ms; UINT64_MAX:
+ * never). */
 uint64_t history_turn(struct history *h, const struct core_time *t);
 /* All that is new, now: the process ends. */
 void history_flush(struct history *h);

@@ -59,8 +59,9 @@ static inline bool hosts_is_settled(const struct host_follower *f)
     return !f->is_waiting;
 }
 
-/* For a server that goes on with what another one knew. The names that have addresses, one after the other: `after` NULL is the first
- * one, NULL the end. And taking them: nothing happens if nobody follows the name, or its addresses are known. */
+/* For a server that goes on with what another one knew. The names that have addresses, one after the other: `after`
+ * NULL is the first one, NULL the end. And taking them: nothing happens if nobody follows the name, or its addresses
+ * are known. */
 struct host *hosts_each(const struct hosts *h, const struct host *after);
 const struct host_addresses *hosts_known(const struct host *host);
 void hosts_learn(struct hosts *h, const char *name, const struct host_addresses *a, uint64_t now_ms);

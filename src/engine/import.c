@@ -121,8 +121,8 @@ static int place(struct import_key *k)
     const struct import_key *owner = find_owner(m, &name, hash);
     int rc = owner == NULL || owner == k
                  ? m->sink.place(m->sink.arg, &k->instance, k->key, &e)
-                 : err_set(&e, ERR_BADARG, "instance \"%s\" of service \"%s\" is what the key %.128s says", k->instance.desc->id,
-                           k->instance.service, owner->key);
+                 : err_set(&e, ERR_BADARG, "instance \"%s\" of service \"%s\" is what the key %.128s says",
+                           k->instance.desc->id, k->instance.service, owner->key);
     if (rc == ERR_NOMEM)
         return rc;
     if (rc != 0) {
@@ -141,7 +141,8 @@ static int place(struct import_key *k)
 bool import_made(const struct registry *r, const struct instance *i)
 {
     const char *origin = registry_file(r, i);
-    return (origin != NULL && strncmp(origin, IMPORT_ORIGIN, strlen(IMPORT_ORIGIN)) == 0) || description_is_imported(i->desc);
+    return (origin != NULL && strncmp(origin, IMPORT_ORIGIN, strlen(IMPORT_ORIGIN)) == 0) ||
+           description_is_imported(i->desc);
 }
 
 /* ── keys ── */

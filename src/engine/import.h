@@ -4,9 +4,10 @@
  *     [etcd] import ──► sources ──► each: all of it once (range), then every change (watch)
  *                                      └► key and value ──► service and description ──► sink: place, take
  *
- * An instance is there while its key is, so the etcd lease of the key is its lease. While etcd does not answer all stays
- * as it is. A value that means nothing is told of once and skipped; of two keys that name the same instance the first one
- * has it, until it goes. A pure step: time is an argument, and etcd is a table of functions (cluster/etcd.h). */
+ * An instance is there while its key is, so the etcd lease of the key is its lease. While etcd does not answer all
+ * stays as it is. A value that means nothing is told of once and skipped; of two keys that name the same instance the
+ * first one has it, until it goes. A pure step: time is an argument, and etcd is a table of functions
+ * (cluster/etcd.h). */
 #ifndef ENGINE_IMPORT_H
 #define ENGINE_IMPORT_H
 
@@ -17,14 +18,14 @@
 #include "config/config.h"
 #include "registry/registry.h"
 
-#define IMPORT_KEY_MAX 512 /* bytes; longer ones are skipped */
-#define IMPORT_ORIGIN "etcd:" /* before the key, where a service file has its name (registry_place) */
-#define IMPORT_OWN "rollcall-" /* the last part of a key that begins so was written by export.h: it is not read */
+#define IMPORT_KEY_MAX 512         /* bytes; longer ones are skipped */
+#define IMPORT_ORIGIN  "etcd:"     /* before the key, where a service file has its name (registry_place) */
+#define IMPORT_OWN     "rollcall-" /* the last part of a key that begins so was written by export.h: it is not read */
 
 /* A range of keys, each of which continues with the name of a service: "/svc/" + "web/10.0.0.5:8080". */
 struct import_source {
     enum config_import_form form;
-    bool is_name; /* `from` is the whole name: "web", and the keys "web/..." */
+    bool is_name;   /* `from` is the whole name: "web", and the keys "web/..." */
     bool is_marked; /* instances say which key they are, as metadata META_ETCD_KEY */
     uint16_t from_len;
     char from[IMPORT_KEY_MAX];
@@ -50,8 +51,8 @@ bool import_made(const struct registry *r, const struct instance *i);
 
 struct import_sink {
     void *arg;
-    /* `key`: for people. It replaces what was placed of the same id. ERR_BADARG, ERR_LIMIT with a text: it cannot be, now;
-     * it is tried again when something has gone. ERR_NOMEM: it is tried again soon. */
+    /* `key`: for people. It replaces what was placed of the same id. ERR_BADARG, ERR_LIMIT with a text: it cannot be,
+     * now; it is tried again when something has gone. ERR_NOMEM: it is tried again soon. */
     int (*place)(void *arg, const struct import_instance *i, const char *key, struct err *e);
     int (*take)(void *arg, const struct import_instance *i); /* 0 or ERR_NOMEM */
     /* `key` NULL: etcd itself is meant. `why` NULL: it is well again. */
@@ -77,8 +78,8 @@ void import_free(struct import *m);
 void import_turn(struct import *m, uint64_t now_ms);
 uint64_t import_next_ms(const struct import *m);
 
-/* What is placed: by name, in any case and with '_' or '-' (NULL: nothing of it is), and one after the other (NULL starts,
- * NULL ends). Valid until the next turn. */
+/* What is placed: by name, in any case and with '_' or '-' (NULL: nothing of it is), and one after the other (NULL
+ * starts, NULL ends). Valid until the next turn. */
 const struct import_instance *import_find(const struct import *m, const char *service, const char *id);
 const struct import_instance *import_each(const struct import *m, const struct import_instance *after);
 

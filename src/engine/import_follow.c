@@ -2,10 +2,10 @@
  *
  * The happy path: pages of PAGE keys, then a watch.
  *
- * What can go wrong: the watch ends, because a connection did: it begins again where it ended, if this is still the etcd
- * that we know and no revision went back. Else, and when etcd has dropped the changes that are missing, all is copied
- * again; keys that have not changed cost little then. Some versions of etcd have lost events: each LOOK_MS the keys are
- * counted. */
+ * What can go wrong: the watch ends, because a connection did: it begins again where it ended, if this is still the
+ * etcd that we know and no revision went back. Else, and when etcd has dropped the changes that are missing, all is
+ * copied again; keys that have not changed cost little then. Some versions of etcd have lost events: each LOOK_MS the
+ * keys are counted. */
 #include "engine/import_private.h"
 
 #include <string.h>
@@ -149,8 +149,11 @@ static void on_ended(void *arg, int code, const char *why)
 static void watch(struct import_range *r)
 {
     char end[IMPORT_KEY_MAX + 1];
-    const struct etcd_watch w = {
-        .key = r->source.from, .key_len = r->source.from_len, .end = end, .end_len = range_end(r, end), .from = r->received + 1};
+    const struct etcd_watch w = {.key = r->source.from,
+                                 .key_len = r->source.from_len,
+                                 .end = end,
+                                 .end_len = range_end(r, end),
+                                 .from = r->received + 1};
     const struct etcd_watch_handler h = {.arg = r, .events = on_events, .ended = on_ended};
     r->watcher = r->import->etcd->vtable->watch(r->import->etcd, &w, &h);
     r->due_ms = r->import->now_ms + (r->watcher != NULL ? LOOK_MS : PAUSE_MS);
@@ -177,8 +180,11 @@ static void look_done(void *arg, int code, const char *why, const struct etcd_ra
 static void look(struct import_range *r)
 {
     char end[IMPORT_KEY_MAX + 1];
-    const struct etcd_range all = {
-        .key = r->source.from, .key_len = r->source.from_len, .end = end, .end_len = range_end(r, end), .count_only = true};
+    const struct etcd_range all = {.key = r->source.from,
+                                   .key_len = r->source.from_len,
+                                   .end = end,
+                                   .end_len = range_end(r, end),
+                                   .count_only = true};
     r->is_asking = true;
     r->import->etcd->vtable->range(r->import->etcd, &all, CALL_MS, look_done, r);
 }

@@ -25,16 +25,16 @@ struct import_range {
     struct import *import;
     struct import_source source;
     struct etcd_watcher *watcher;
-    uint64_t cluster;   /* which etcd this is */
-    int64_t revision;   /* of the copy being read; 0: none is */
-    int64_t received;   /* all changes up to here are known */
-    uint64_t due_ms;    /* to try again, or to look whether all is as we think */
-    uint64_t n_keys;    /* of ours */
-    uint32_t copy;      /* counts them */
-    uint8_t n_odd;      /* looks in a row that found another number of keys */
+    uint64_t cluster; /* which etcd this is */
+    int64_t revision; /* of the copy being read; 0: none is */
+    int64_t received; /* all changes up to here are known */
+    uint64_t due_ms;  /* to try again, or to look whether all is as we think */
+    uint64_t n_keys;  /* of ours */
+    uint32_t copy;    /* counts them */
+    uint8_t n_odd;    /* looks in a row that found another number of keys */
     bool has_copy, is_asking;
-    bool is_known;      /* there was one */
-    bool has_long;      /* keys that are too long, and not counted */
+    bool is_known;     /* there was one */
+    bool has_long;     /* keys that are too long, and not counted */
     uint16_t next_len; /* of the copy: where the next page begins */
     char next[IMPORT_KEY_MAX + 1];
 };
@@ -43,7 +43,8 @@ struct import {
     struct import_options options;
     struct import_sink sink;
     struct etcd *etcd;
-    uint64_t now_ms, retry_ms; /* retry_ms: when keys that could not be placed are tried again; UINT64_MAX: nothing has changed */
+    /* retry_ms: when keys that could not be placed are tried again; UINT64_MAX: nothing has changed */
+    uint64_t now_ms, retry_ms;
     struct map keys, places;
     struct import_counts counts;
     bool is_failing; /* etcd does not answer, and it was told */
@@ -51,7 +52,7 @@ struct import {
 };
 
 /* import.c. ERR_NOMEM of all three: another copy mends it. */
-int import_put(struct import_range *r, const struct etcd_kv *kv) MUST_CHECK; /* a key as it is now */
+int import_put(struct import_range *r, const struct etcd_kv *kv) MUST_CHECK;  /* a key as it is now */
 int import_drop(struct import_range *r, const struct etcd_kv *kv) MUST_CHECK; /* its end */
 int import_sweep(struct import_range *r) MUST_CHECK; /* the copy is complete: what it did not have goes */
 

@@ -1,5 +1,5 @@
-/* What a key and its value say, in each of the forms. The happy path: the key continues with the name of a service and, behind
- * a slash, with anything that tells its instances apart, which becomes the id; the value has address and port.
+/* What a key and its value say, in each of the forms. The happy path: the key continues with the name of a service and,
+ * behind a slash, with anything that tells its instances apart, which becomes the id; the value has address and port.
  *
  * What can go wrong: all of it is written by others, and nothing here ends anything but the one key. */
 #include <jansson.h>
@@ -132,8 +132,8 @@ static void add_meta(struct parts *p, const char *key, const char *text)
 }
 
 /* {"host": "10.0.0.5", "port": 8080, "priority": 10, "weight": 50, "ttl": 30, "text": "...", "group": "..."}. Who gives
- * neither priority nor weight has ours, so that instances of all kinds share a service. How long answers hold is the service's
- * own business here. */
+ * neither priority nor weight has ours, so that instances of all kinds share a service. How long answers hold is the
+ * service's own business here. */
 static int read_skydns(const struct etcd_kv *kv, struct parts *p, json_t *value, struct err *e)
 {
     (void)kv;
@@ -157,13 +157,15 @@ static int read_endpoint(const struct etcd_kv *kv, struct parts *p, json_t *valu
     json_t *metadata = json_object_get(value, "Metadata"), *member;
     if (addr == NULL)
         return err_set(e, ERR_BADARG, "\"Addr\" is expected, as {\"Addr\": \"10.0.0.5:8080\"}");
-    json_object_foreach (metadata, key, member) {
+    json_object_foreach(metadata, key, member)
+    {
         char *text = p->meta_texts[p->in.n_meta < META_MAX ? p->in.n_meta : 0];
         if (json_is_integer(member)) {
             (void)snprintf(text, sizeof(p->meta_texts[0]), "%lld", (long long)json_integer_value(member));
             add_meta(p, key, text);
         } else {
-            add_meta(p, key, json_is_boolean(member) ? (json_is_true(member) ? "true" : "false") : json_string_value(member));
+            add_meta(p, key,
+                     json_is_boolean(member) ? (json_is_true(member) ? "true" : "false") : json_string_value(member));
         }
     }
     add_meta(p, "metadata", json_string_value(metadata));
@@ -184,7 +186,8 @@ int import_read(const struct import_source *s, const struct description_limits *
 {
     const struct form *form = &forms[s->form];
     struct parts p = {.in = {.n_tags = 0}};
-    bool is_ours = kv->key_len >= s->from_len && memcmp(kv->key, s->from, s->from_len) == 0; /* etcd's word is not enough */
+    /* etcd's word is not enough */
+    bool is_ours = kv->key_len >= s->from_len && memcmp(kv->key, s->from, s->from_len) == 0;
     if (!is_ours || (s->is_name && kv->key_len > s->from_len && kv->key[s->from_len] != '/'))
         return err_set(e, ERR_NOTFOUND, "it is another name");
     const char *name = kv->key + (s->is_name ? 0 : s->from_len), *end = kv->key + kv->key_len;
@@ -202,7 +205,8 @@ int import_read(const struct import_source *s, const struct description_limits *
         take_middles(rest, (size_t)(end - rest), &p);
     json_t *value = form->is_json ? json_loadb(kv->value, kv->value_len, 0, NULL) : NULL;
     if (form->is_json && !json_is_object(value))
-        rc = err_set(e, ERR_BADARG, "\"%.*s\": a JSON object is expected", kv->value_len < 60 ? (int)kv->value_len : 60, kv->value);
+        rc = err_set(e, ERR_BADARG, "\"%.*s\": a JSON object is expected", kv->value_len < 60 ? (int)kv->value_len : 60,
+                     kv->value);
     p.in.meta = p.meta;
     if (rc == 0)
         rc = form->read(kv, &p, value, e);
@@ -243,7 +247,8 @@ static void add_domain(struct import_source *s, const struct dns_name *domain)
 }
 
 /* The sources of one element, or, without `out`, how many there are. */
-static size_t expand(const struct config_import *c, const struct dns_name *domains, size_t n_domains, struct import_source *out)
+static size_t expand(const struct config_import *c, const struct dns_name *domains, size_t n_domains,
+                     struct import_source *out)
 {
     size_t n = 0;
     if (c->form == IMPORT_SKYDNS) {

@@ -1,7 +1,7 @@
 /* Writes the reply to LIST piece by piece.
  *
- * The happy path: the array's length is known when the list begins, and written first; then item after item, behind the cursor,
- * as many as the budget allows. Most lists are done in one piece.
+ * The happy path: the array's length is known when the list begins, and written first; then item after item, behind the
+ * cursor, as many as the budget allows. Most lists are done in one piece.
  *
  * What can go wrong: services, or instances, go before their turn. The array then ends with as many nulls, because its
  * length was promised. Those that come meanwhile may take their places. */

@@ -1,8 +1,8 @@
-/* The reply to LIST, written in pieces: a registry may be larger than what a connection may have in its output. Pure; control
- * thread only.
+/* The reply to LIST, written in pieces: a registry may be larger than what a connection may have in its output. Pure;
+ * control thread only.
  *
- * Each service, or instance, is written as it is when its turn comes. Each that was there at the beginning and was not removed
- * since is written once. The array's length is that of the beginning: what is missing at the end is null. */
+ * Each service, or instance, is written as it is when its turn comes. Each that was there at the beginning and was not
+ * removed since is written once. The array's length is that of the beginning: what is missing at the end is null. */
 #ifndef ENGINE_LISTING_H
 #define ENGINE_LISTING_H
 

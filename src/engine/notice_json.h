@@ -1,5 +1,5 @@
-/* A notice as JSON. EVENTS, GET /v1/history, what a webhook gets and the environment of a program have the same names for
- * the same things: programs of others read them, so a name that is there stays. */
+/* A notice as JSON. EVENTS, GET /v1/history, what a webhook gets and the environment of a program have the same names
+ * for the same things: programs of others read them, so a name that is there stays. */
 #ifndef ENGINE_NOTICE_JSON_H
 #define ENGINE_NOTICE_JSON_H
 

@@ -1,5 +1,5 @@
-/* What can go wrong: people edit what the store keeps, and other versions write it. So each part is looked at as if it came from the
- * network. */
+/* What can go wrong: people edit what the store keeps, and other versions write it. So each part is looked at as if it
+ * came from the network. */
 #include "engine/notice_line.h"
 
 #include <inttypes.h>
@@ -10,9 +10,9 @@
 
 void notice_line_write(const struct notice *n, struct buf *out)
 {
-    buf_printf(out, "%d %d %" PRIu64 " %" PRIu64 " %" PRIu64 " %" PRIu32 " %" PRIu32 " %s %s\t%s\n", (int)n->kind, (int)n->severity,
-               n->number, n->wall_us, n->since_us, n->n_served, n->n_registered, n->service != NULL ? n->service : NO_NAME,
-               n->subject != NULL ? n->subject : "", n->why);
+    buf_printf(out, "%d %d %" PRIu64 " %" PRIu64 " %" PRIu64 " %" PRIu32 " %" PRIu32 " %s %s\t%s\n", (int)n->kind,
+               (int)n->severity, n->number, n->wall_us, n->since_us, n->n_served, n->n_registered,
+               n->service != NULL ? n->service : NO_NAME, n->subject != NULL ? n->subject : "", n->why);
 }
 
 const char *notice_line_next(const char *at, const char *end, char out[NOTICE_LINE_MAX])
@@ -31,8 +31,9 @@ bool notice_line_read(char *line, struct notice *out)
     unsigned kind, severity;
     int at = 0;
     *out = (struct notice){0};
-    if (sscanf(line, "%u %u %" SCNu64 " %" SCNu64 " %" SCNu64 " %" SCNu32 " %" SCNu32 " %n", &kind, &severity, &out->number,
-               &out->wall_us, &out->since_us, &out->n_served, &out->n_registered, &at) != 7 || at == 0)
+    if (sscanf(line, "%u %u %" SCNu64 " %" SCNu64 " %" SCNu64 " %" SCNu32 " %" SCNu32 " %n", &kind, &severity,
+               &out->number, &out->wall_us, &out->since_us, &out->n_served, &out->n_registered, &at) != 7 ||
+        at == 0)
         return false;
     char *service = line + at, *subject = strchr(service, ' '), *why = subject != NULL ? strchr(subject, '\t') : NULL;
     if (why == NULL || kind >= NOTICE_KINDS || severity > SEVERITY_CRITICAL)

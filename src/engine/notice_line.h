@@ -14,8 +14,8 @@
 
 /* With its newline. */
 void notice_line_write(const struct notice *n, struct buf *out);
-/* The line at `at`, which ends before `end`, as a string; one that is too long is "". Returns where the next one begins; NULL: there was
- * none. */
+/* The line at `at`, which ends before `end`, as a string; one that is too long is "". Returns where the next one
+ * begins; NULL: there was none. */
 const char *notice_line_next(const char *at, const char *end, char out[NOTICE_LINE_MAX]) MUST_CHECK;
 /* Without its newline; it is changed, and the names point into it. False: it is none. */
 bool notice_line_read(char *line, struct notice *out);

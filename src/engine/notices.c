@@ -1,11 +1,12 @@
 /* From changes of the registry to notices.
  *
- * The happy path: an instance becomes critical. Its state says so (judge_state), nothing was wrong with it, so a problem begins, and a
- * notice is made; when it passes again the problem ends, and that notice knows since when it lasted. A state that says nothing new
- * makes no notice. A service is looked at with each change of one of its instances.
+ * The happy path: an instance becomes critical. Its state says so (judge_state), nothing was wrong with it, so a
+ * problem begins, and a notice is made; when it passes again the problem ends, and that notice knows since when it
+ * lasted. A state that says nothing new makes no notice. A service is looked at with each change of one of its
+ * instances.
  *
- * What can go wrong: there is no memory, or no place, for one problem more. Then it is counted, and told as a number. If there is none
- * for its end it stays, as unsure, until it is compared with the registry (notices_settle). */
+ * What can go wrong: there is no memory, or no place, for one problem more. Then it is counted, and told as a number.
+ * If there is none for its end it stays, as unsure, until it is compared with the registry (notices_settle). */
 #include "engine/notices.h"
 
 #include <stdio.h>
@@ -36,7 +37,8 @@ const char *notice_severity_name(enum notice_severity s)
 
 bool notice_is_problem(enum notice_kind k)
 {
-    return k == NOTICE_CRITICAL || k == NOTICE_EXPIRED || k == NOTICE_FLAPPING || k == NOTICE_EMPTY || k == NOTICE_DEGRADED;
+    return k == NOTICE_CRITICAL || k == NOTICE_EXPIRED || k == NOTICE_FLAPPING || k == NOTICE_EMPTY ||
+           k == NOTICE_DEGRADED;
 }
 
 int notices_new(uint32_t cap, uint64_t hash_key, const struct registry *r, struct notices **out)
@@ -167,7 +169,8 @@ static int put(struct notices *n, struct news *x, struct problem **p)
     return 0;
 }
 
-/* It lasts, as was known before it was registered again: now there are tags, by which somebody may want to know of it. */
+/* It lasts, as was known before it was registered again: now there are tags, by which somebody may want to know of
+ * it. */
 static void recognise(struct notices *n, struct problem *p, struct description *desc)
 {
     struct record *r = p->newest;
@@ -211,7 +214,7 @@ static bool judge_state(enum instance_state s, enum notice_kind *out)
         bool says_something;
         enum notice_kind kind;
     } judgements[] = {
-        [STATE_PASSING] = {true, NOTICE_PASSING},  [STATE_WARNING] = {true, NOTICE_PASSING},
+        [STATE_PASSING] = {true, NOTICE_PASSING},   [STATE_WARNING] = {true, NOTICE_PASSING},
         [STATE_CRITICAL] = {true, NOTICE_CRITICAL}, [STATE_HELD] = {true, NOTICE_FLAPPING},
         [STATE_LOST] = {true, NOTICE_EXPIRED},      [STATE_DRAINING] = {true, NOTICE_GONE},
         [STATE_MAINTENANCE] = {true, NOTICE_GONE},
@@ -253,7 +256,8 @@ static void follow_instance(struct notices *n, const struct effect *x, enum noti
 {
     char why[NOTICE_WHY_MAX] = "";
     struct description *desc = x->u.change.new_desc != NULL ? x->u.change.new_desc : x->u.change.old_desc;
-    struct news news = {.desc = desc, .is_quiet = x->u.change.is_quiet, .has_lapsed = x->u.change.gone, .is_common = true};
+    struct news news = {
+        .desc = desc, .is_quiet = x->u.change.is_quiet, .has_lapsed = x->u.change.gone, .is_common = true};
     if (kind == NOTICE_CRITICAL || kind == NOTICE_FLAPPING)
         notice_health(x, why);
     news.notice = (struct notice){
@@ -340,7 +344,8 @@ struct problem *notices_recall(struct notices *n, const struct notice *was, uint
         p->severity = s;
         p->is_common = was->service != NULL;
         problems_doubt(&n->problems, p, problem_lasts(p));
-    } else if (was->service != NULL && was->number > p->newest->notice.number && record_new(was, p->newest->desc, &r) == 0) {
+    } else if (was->service != NULL && was->number > p->newest->notice.number &&
+               record_new(was, p->newest->desc, &r) == 0) {
         problems_renew(&n->problems, p, r); /* each notifier's are as old as its last message */
         problems_doubt(&n->problems, p, problem_lasts(p));
     }
@@ -351,7 +356,8 @@ struct problem *notices_recall(struct notices *n, const struct notice *was, uint
 static void settle(struct notices *n, struct problem *p, uint64_t wall_us)
 {
     struct notice *was = &p->newest->notice;
-    struct news news = {.is_common = true, .notice = {.wall_us = wall_us, .kind = NOTICE_GONE, .subject = was->subject}};
+    struct news news = {.is_common = true,
+                        .notice = {.wall_us = wall_us, .kind = NOTICE_GONE, .subject = was->subject}};
     const struct service *s = was->service != NULL ? registry_service(n->registry, was->service) : NULL;
     const struct instance *i = s != NULL && was->subject != NULL ? registry_instance(s, was->subject) : NULL;
     if (was->service == NULL) {

@@ -1,8 +1,8 @@
-/* What is worth telling somebody: an instance has failed or is back, a service has nobody left, the registry itself is in
- * trouble. Made from the changes of the registry; the newest ones are kept as history, for `rollcall events`.
+/* What is worth telling somebody: an instance has failed or is back, a service has nobody left, the registry itself is
+ * in trouble. Made from the changes of the registry; the newest ones are kept as history, for `rollcall events`.
  *
- * A failure opens a problem (engine/problems.h), and what ends it says since when it lasted. Who is deregistered, drains or
- * begins anew has not failed. Control thread only; a pure step: time is an argument. */
+ * A failure opens a problem (engine/problems.h), and what ends it says since when it lasted. Who is deregistered,
+ * drains or begins anew has not failed. Control thread only; a pure step: time is an argument. */
 #ifndef ENGINE_NOTICES_H
 #define ENGINE_NOTICES_H
 
@@ -31,15 +31,17 @@ enum notice_severity { SEVERITY_INFO, SEVERITY_WARNING, SEVERITY_CRITICAL };
 const char *notice_severity_name(enum notice_severity s); /* "info", "warning", "critical" */
 
 struct notice {
-    uint64_t number; /* grows along the history; of a change of the registry the same on all nodes of a cluster. Below 2^53 */
+    /* grows along the history; of a change of the registry the same on all nodes of a cluster. Below 2^53 */
+    uint64_t number;
     uint64_t wall_us;
     uint64_t since_us; /* when what is over now began; 0: nothing is over, or nobody knows */
     enum notice_kind kind;
     enum notice_severity severity; /* info: something is over */
-    const char *service; /* as shown; NULL: the registry itself */
-    const char *subject; /* id of the instance, or what of the registry: "store", "etcd", "node b"; NULL: the whole service */
-    const char *why;     /* one line: what the check said, why the store fails; may be "" */
-    const struct description *desc; /* of the instance; NULL: it has none, or nobody here knows it any more */
+    const char *service;           /* as shown; NULL: the registry itself */
+    /* id of the instance, or what of the registry: "store", "etcd", "node b"; NULL: the whole service */
+    const char *subject;
+    const char *why;                 /* one line: what the check said, why the store fails; may be "" */
+    const struct description *desc;  /* of the instance; NULL: it has none, or nobody here knows it any more */
     uint32_t n_served, n_registered; /* of the service, after it */
 };
 
@@ -54,7 +56,8 @@ static inline bool notice_lasted(const struct notice *n, uint64_t *ms)
 struct notices;
 
 #define NOTICE_WHY_MAX CHECKS_WHY_MAX
-/* Of an EFFECT_CHANGE of an instance: its worst check and what that said, here or at its owner; "" if there is none. Returns out. */
+/* Of an EFFECT_CHANGE of an instance: its worst check and what that said, here or at its owner; "" if there is none.
+ * Returns out. */
 char *notice_health(const struct effect *change, char out[NOTICE_WHY_MAX]);
 
 /* Keeps `cap` notices as history (at least one). `hash_key`: for hashing names. The registry is borrowed. ERR_NOMEM. */
@@ -73,11 +76,13 @@ struct condition {
 /* To say the same again does nothing. */
 void notices_condition(struct notices *n, const struct condition *c, uint64_t wall_us);
 
-/* History. The oldest notice with a number above `after`; NULL: there is none. Valid until the next change or condition. */
+/* History. The oldest notice with a number above `after`; NULL: there is none. Valid until the next change or
+ * condition. */
 const struct notice *notices_after(const struct notices *n, uint64_t after);
 /* Of that service: a folded name, "" for all. */
 bool notice_is_of(const struct notice *n, const char *service);
-/* What happened before this process, in the order of their numbers; not taken once there are notices of its own. No memory: it is missing. */
+/* What happened before this process, in the order of their numbers; not taken once there are notices of its own. No
+ * memory: it is missing. */
 void notices_restore(struct notices *n, const struct notice *was);
 /* The number after which the newest `count` notices come, or all if they are fewer. */
 uint64_t notices_before(const struct notices *n, uint32_t count);

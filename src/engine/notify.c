@@ -1,8 +1,8 @@
 /* A notifier has three times: when its window ends, when it may send, and when it repeats.
  *
- * The happy path: an instance fails. At the end of the turn its problem is news to a notifier, whose window opens. When that ends, all
- * that is news by then is due, and goes as one message. Once that is delivered, those problems are told. When one ends, that is news
- * again, to who was told.
+ * The happy path: an instance fails. At the end of the turn its problem is news to a notifier, whose window opens. When
+ * that ends, all that is news by then is due, and goes as one message. Once that is delivered, those problems are told.
+ * When one ends, that is news again, to who was told.
  *
  * What can go wrong:
  * - The notifier cannot be reached. What is due stays so; the next try tells how things are then. A problem that ended meanwhile is told
@@ -21,7 +21,7 @@
 #define WAIT_MIN_MS 1000 /* after a failure; doubled with each further one */
 #define WAIT_MAX_MS (5 * 60 * 1000)
 #define HELD_MS     30000 /* between two looks at what must wait */
-#define SETTLE_MS   6000 /* for files and other stores, after a start */
+#define SETTLE_MS   6000  /* for files and other stores, after a start */
 #define LAPSE_MS    (24 * 3600 * 1000)
 #define NAMES_MAX   2000 /* that are compared in a turn */
 
@@ -50,10 +50,9 @@ void notify_free(struct notify *n)
 
 struct notifier *notify_find(struct notify *n, const char *name)
 {
-    for (size_t i = 0; i < CONFIG_NOTIFY_MAX; i++) {
+    for (size_t i = 0; i < CONFIG_NOTIFY_MAX; i++)
         if (n->notifiers[i].config != NULL && strcmp(n->notifiers[i].name, name) == 0)
             return &n->notifiers[i];
-    }
     return NULL;
 }
 
@@ -95,7 +94,8 @@ static bool wants(const struct notify *n, const struct notifier *to, const struc
     const struct config_notify *c = to->config;
     const struct record *r = p->newest;
     return wants_kind(to, r->notice.kind) && p->severity >= c->severity &&
-           (c->n_services == 0 || (r->notice.service != NULL && has_name(c->services, c->n_services, r->notice.service))) &&
+           (c->n_services == 0 ||
+            (r->notice.service != NULL && has_name(c->services, c->n_services, r->notice.service))) &&
            (c->n_tags == 0 || has_tag(c, r->desc) || has_service_tag(n, c, &r->notice));
 }
 
@@ -234,13 +234,14 @@ static void delivered(struct notify *n, struct notifier *to, const struct core_t
         to->has_due = to->has_due || (p->due & to->bit) != 0; /* another node has left it */
     }
     if (!has_told)
-        arm_repeat(to, t); /* else that of the oldest goes on */
+        arm_repeat(to, t);                /* else that of the oldest goes on */
     look_in(to, t, to->config->group_ms); /* for what has happened since it was sent */
     to->values.is_old = true;
     to->values.next_ms = 0;
 }
 
-bool notify_sent(struct notify *n, const char *notifier, uint64_t message, const struct notify_outcome *o, const struct core_time *t)
+bool notify_sent(struct notify *n, const char *notifier, uint64_t message, const struct notify_outcome *o,
+                 const struct core_time *t)
 {
     struct notifier *to = notify_find(n, notifier);
     if (to == NULL || to->on_way != message || message == 0)
@@ -380,10 +381,9 @@ void notify_configure(struct notify *n, const struct config_notify *to, size_t c
             arm_repeat(old, t);
         }
     }
-    for (size_t i = 0; i < count; i++) {
+    for (size_t i = 0; i < count; i++)
         if (notify_find(n, to[i].name) == NULL)
             add(n, &to[i], t);
-    }
     n->judged = 0;
 }
 
@@ -397,8 +397,10 @@ bool notify_counts_at(const struct notify *n, size_t index, struct notify_counts
     if (i == CONFIG_NOTIFY_MAX)
         return false;
     const struct notifier *to = &n->notifiers[i];
-    *out = (struct notify_counts){
-        .name = to->name, .sent = to->sent, .failed = to->failed, .failing = to->failing[0] != '\0' ? to->failing : NULL};
+    *out = (struct notify_counts){.name = to->name,
+                                  .sent = to->sent,
+                                  .failed = to->failed,
+                                  .failing = to->failing[0] != '\0' ? to->failing : NULL};
     for (struct problem *p = problems_next(n->problems, NULL); p != NULL; p = problems_next(n->problems, p))
         out->waiting += ((p->due | notify_news(n, p)) & to->bit) != 0;
     return true;

@@ -1,7 +1,8 @@
 /* One message of many problems: the worst and oldest are listed, all are counted.
  *
- * Its id is the number of its newest notice, which is the same on all nodes. So who makes the same message again, after a failure or in
- * place of another node, gives it the same id. What only one node knows has an id of that node's: receivers drop what they have seen. */
+ * Its id is the number of its newest notice, which is the same on all nodes. So who makes the same message again, after
+ * a failure or in place of another node, gives it the same id. What only one node knows has an id of that node's:
+ * receivers drop what they have seen. */
 #include <stdlib.h>
 #include <string.h>
 
@@ -13,9 +14,10 @@
 static bool is_repeated(const struct notify *n, const struct notifier *to, struct problem *p)
 {
     const struct notice *what = &p->newest->notice;
-    bool is_gone = what->service != NULL && what->subject != NULL && p->lapsed.next != &p->lapsed; /* told once: nobody can mend it */
-    return p->change > to->repeated && (p->told & to->bit) != 0 && problem_lasts(p) && !is_gone && notify_is_ours(n, p) &&
-           !notify_is_held(to, p);
+    /* told once: nobody can mend it */
+    bool is_gone = what->service != NULL && what->subject != NULL && p->lapsed.next != &p->lapsed;
+    return p->change > to->repeated && (p->told & to->bit) != 0 && problem_lasts(p) && !is_gone &&
+           notify_is_ours(n, p) && !notify_is_held(to, p);
 }
 
 /* What is due may have become what the notifier believes, or be over in a way that it does not want to know of. */
@@ -75,7 +77,8 @@ static bool lists_all(const struct config_notify *c)
 }
 
 /* ERR_NOMEM. */
-static int list(struct notify *n, const struct notifier *to, const struct problem *const *all, size_t n_all, struct notify_message *m)
+static int list(struct notify *n, const struct notifier *to, const struct problem *const *all, size_t n_all,
+                struct notify_message *m)
 {
     size_t n_listed = lists_all(to->config) || n_all < NOTIFY_LISTED ? n_all : NOTIFY_LISTED;
     free(n->listed);
@@ -87,7 +90,8 @@ static int list(struct notify *n, const struct notifier *to, const struct proble
             if (all[i]->newest->notice.severity == (enum notice_severity)s)
                 n->listed[m->n_notices++] = all[i]->newest->notice;
     }
-    for (size_t i = 0; to->is_plain && i < m->n_notices; i++) { /* names and counts only: nothing that somebody could have written */
+    /* names and counts only: nothing that somebody could have written */
+    for (size_t i = 0; to->is_plain && i < m->n_notices; i++) {
         n->listed[i].why = "";
         n->listed[i].desc = NULL;
     }
@@ -117,7 +121,8 @@ static size_t choose(struct notify *n, struct notifier *to, const struct problem
     return n_all;
 }
 
-bool notify_compose(struct notify *n, struct notifier *to, const struct core_time *t, struct notify_message *m, int *code)
+bool notify_compose(struct notify *n, struct notifier *to, const struct core_time *t, struct notify_message *m,
+                    int *code)
 {
     size_t cap = 2 * n->problems->by_key.len + 1;
     const struct problem **all = malloc(cap * sizeof(*all));

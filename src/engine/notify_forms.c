@@ -1,20 +1,20 @@
 /* Messages in the forms of others.
  *
- * Mail is ASCII throughout: any server takes it, and quoted-printable (RFC 2045 section 6.7) also hides what a mail server could
- * stumble over, such as long lines and leading dots.
+ * Mail is ASCII throughout: any server takes it, and quoted-printable (RFC 2045 section 6.7) also hides what a mail
+ * server could stumble over, such as long lines and leading dots.
  *
- * Alertmanager knows an alert by its labels, so those of its end are the same as those of its beginning: nothing is among
- * them that may differ. It wants to hear of an alert again and again, and ends it at the time that it heard last: so an instance that
- * nobody will ever hear of again is no alert for ever. */
+ * Alertmanager knows an alert by its labels, so those of its end are the same as those of its beginning: nothing is
+ * among them that may differ. It wants to hear of an alert again and again, and ends it at the time that it heard last:
+ * so an instance that nobody will ever hear of again is no alert for ever. */
 #include <string.h>
 
 #include "base/clock.h"
 #include "base/json.h"
 #include "engine/notify_text.h"
 
-#define QUOTED_LINE_MAX 76 /* characters, without CRLF */
-#define NO_WIDTH        "\xe2\x80\x8b" /* a space that nobody sees */
-#define CHAT_MAX        2000 /* bytes; Discord refuses a longer text as a whole */
+#define QUOTED_LINE_MAX 76                                  /* characters, without CRLF */
+#define NO_WIDTH        "\xe2\x80\x8b"                      /* a space that nobody sees */
+#define CHAT_MAX        2000                                /* bytes; Discord refuses a longer text as a whole */
 #define ALERT_LASTS_US  (UINT64_C(7) * 24 * 3600 * 1000000) /* where nothing is repeated */
 #define REPEATS         4 /* that may be lost, as with Prometheus, before the alert is over */
 #define TEST_LASTS_US   (60 * 1000000)
@@ -48,15 +48,15 @@ void notify_mail(const struct notify_message *m, const struct notify_mail *mail,
     char date[CLOCK_TEXT_MAX], summary[NOTIFY_SUMMARY_MAX], id[NOTIFY_ID_LEN + 1];
     const char *domain = strrchr(mail->from, '@');
     struct buf text;
-    buf_printf(out, "Date: %s\r\nFrom: rollcall <%s>\r\nTo: ", clock_format(m->wall_us, CLOCK_MAIL, date),
-               mail->from);
+    buf_printf(out, "Date: %s\r\nFrom: rollcall <%s>\r\nTo: ", clock_format(m->wall_us, CLOCK_MAIL, date), mail->from);
     for (size_t i = 0; i < mail->n_to; i++)
         buf_printf(out, "%s%s", i > 0 ? ",\r\n " : "", mail->to[i]);
     buf_printf(out,
                "\r\nSubject: [rollcall] %s\r\nMessage-ID: <%s.%s@%s>\r\nAuto-Submitted: auto-generated\r\n"
                "X-Auto-Response-Suppress: All\r\nMIME-Version: 1.0\r\nContent-Type: text/plain; charset=utf-8\r\n"
                "Content-Transfer-Encoding: quoted-printable\r\n\r\n",
-               notify_summary(m, summary), notify_message_id(m, id), m->notifier, domain != NULL ? domain + 1 : "rollcall");
+               notify_summary(m, summary), notify_message_id(m, id), m->notifier,
+               domain != NULL ? domain + 1 : "rollcall");
     buf_init(&text, 0);
     notify_text(m, NOTIFY_LISTED, &text);
     put_quoted(&text, out);
@@ -66,8 +66,9 @@ void notify_mail(const struct notify_message *m, const struct notify_mail *mail,
 
 /* ── chat rooms ── */
 
-/* What stands for a character; NULL: itself. Checks may say anything, and <!channel>, @all or @room call everybody: after an @
- * comes a space without width. Those who are like Slack read Markdown, in which only two spaces keep the end of a line. */
+/* What stands for a character; NULL: itself. Checks may say anything, and <!channel>, @all or @room call everybody:
+ * after an @ comes a space without width. Those who are like Slack read Markdown, in which only two spaces keep the end
+ * of a line. */
 static const char *escape(char c, bool is_slack)
 {
     switch (c) {

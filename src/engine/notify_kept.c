@@ -1,16 +1,16 @@
-/* What a notifier was told, and what it is still to be told, for who goes on after this process or node: a line for each problem, with
- * its notice, in as many values as it takes.
+/* What a notifier was told, and what it is still to be told, for who goes on after this process or node: a line for
+ * each problem, with its notice, in as many values as it takes.
  *
  *     notify/ops/00    3 0 1 3588300000000002 1797715814000000 1797715814000000 2 3 web a-1 http://:80/: connection refused
  *                      │ └ engine/notice_line.h, with how bad it was and when it began
  *                      └ 1: told, 2: due; 0: its window is open
  *
- * They are written when a window opens, when it ends and when the message is delivered, and once a second while more happens: as many
- * writes, however many problems there are. A turn writes one value. Problems that change meanwhile go to the end of their list, so none is
- * left out, and of two lines of one the later one holds.
+ * They are written when a window opens, when it ends and when the message is delivered, and once a second while more
+ * happens: as many writes, however many problems there are. A turn writes one value. Problems that change meanwhile go
+ * to the end of their list, so none is left out, and of two lines of one the later one holds.
  *
- * Who goes on looks itself whether a problem still lasts (notices_settle). Lines that it cannot read, of another version, are left out: then
- * somebody is told twice. */
+ * Who goes on looks itself whether a problem still lasts (notices_settle). Lines that it cannot read, of another
+ * version, are left out: then somebody is told twice. */
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>

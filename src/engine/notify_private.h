@@ -1,5 +1,5 @@
-/* Shared by notify.c (who is told what, and when), notify_compose.c (a message), notify_kept.c (what outlives a process) and
- * notify_silence.c. */
+/* Shared by notify.c (who is told what, and when), notify_compose.c (a message), notify_kept.c (what outlives a
+ * process) and notify_silence.c. */
 #ifndef ENGINE_NOTIFY_PRIVATE_H
 #define ENGINE_NOTIFY_PRIVATE_H
 
@@ -19,11 +19,11 @@ struct silence {
 
 /* What is kept of a notifier: notify_kept.c. */
 struct notifier_values {
-    bool is_old;      /* it was told, or is to be told, something else than they say */
-    bool is_writing;  /* some of them are written */
-    uint64_t next_ms; /* mono_ms: not before */
-    uint64_t after;   /* is_writing: the change of the last problem that is */
-    uint32_t n, next; /* that there are; is_writing: the one that comes next */
+    bool is_old;                 /* it was told, or is to be told, something else than they say */
+    bool is_writing;             /* some of them are written */
+    uint64_t next_ms;            /* mono_ms: not before */
+    uint64_t after;              /* is_writing: the change of the last problem that is */
+    uint32_t n, next;            /* that there are; is_writing: the one that comes next */
     uint64_t hashes[VALUES_MAX]; /* of what there is; 0: unknown */
 };
 
@@ -31,19 +31,19 @@ struct notifier_values {
 struct notifier {
     const struct config_notify *config; /* NULL: the place is free */
     char name[CONFIG_NOTIFY_NAME_MAX + 1];
-    uint64_t bit;        /* in struct problem */
-    uint64_t look_ms;    /* the end of its window */
-    bool has_due;        /* maybe */
-    uint64_t repeat_ms;  /* what lasts is told again */
-    uint64_t repeat_id;  /* of that message, until it is delivered; 0: it is not due */
-    uint64_t repeated;   /* the change of the last problem that it has told already; 0: none */
+    uint64_t bit;             /* in struct problem */
+    uint64_t look_ms;         /* the end of its window */
+    bool has_due;             /* maybe */
+    uint64_t repeat_ms;       /* what lasts is told again */
+    uint64_t repeat_id;       /* of that message, until it is delivered; 0: it is not due */
+    uint64_t repeated;        /* the change of the last problem that it has told already; 0: none */
     uint64_t repeated_on_way; /* likewise, with the message on its way; 0: that is all */
-    uint64_t try_ms;     /* nothing is sent before */
-    uint32_t wait_ms;    /* after the last failure; 0: there was none */
-    uint64_t on_way;     /* id of the message; 0: none */
-    bool repeats;        /* it only repeats */
-    bool is_plain;       /* it was refused as it was */
-    bool is_quiet;       /* now */
+    uint64_t try_ms;          /* nothing is sent before */
+    uint32_t wait_ms;         /* after the last failure; 0: there was none */
+    uint64_t on_way;          /* id of the message; 0: none */
+    bool repeats;             /* it only repeats */
+    bool is_plain;            /* it was refused as it was */
+    bool is_quiet;            /* now */
     struct notifier_values values;
     uint32_t missed[NOTICE_KINDS]; /* of problems->missed, that it was told, and with the message on its way is */
     uint32_t missed_on_way[NOTICE_KINDS];
@@ -58,7 +58,8 @@ struct notify {
     const char *sender;
     bool is_leader;
     uint64_t settle_ms; /* before that the registry may not be complete: nothing is sent while anything is unsure */
-    uint64_t judged;    /* the change of the last problem that was; 0: sections or silences are others, so all are judged anew */
+    /* the change of the last problem that was; 0: sections or silences are others, so all are judged anew */
+    uint64_t judged;
     struct notifier notifiers[CONFIG_NOTIFY_MAX];
     struct list silences;
     size_t n_silences;
@@ -85,12 +86,14 @@ static inline bool notify_is_held(const struct notifier *to, const struct proble
 
 /* notify.c */
 struct notifier *notify_find(struct notify *n, const char *name); /* NULL: there is none */
-/* Looks who wants to know of problems that have changed, and opens their windows; as many as a turn has time for. True: that were all. */
+/* Looks who wants to know of problems that have changed, and opens their windows; as many as a turn has time for. True:
+ * that were all. */
 bool notify_judge(struct notify *n, const struct core_time *t);
 
-/* notify_compose.c: all that is due, or (to->repeats) what still lasts. False: nothing is left to tell, or there is no memory
- * (`*code`). Valid until the next one, or notify_free. */
-bool notify_compose(struct notify *n, struct notifier *to, const struct core_time *t, struct notify_message *m, int *code);
+/* notify_compose.c: all that is due, or (to->repeats) what still lasts. False: nothing is left to tell, or there is no
+ * memory (`*code`). Valid until the next one, or notify_free. */
+bool notify_compose(struct notify *n, struct notifier *to, const struct core_time *t, struct notify_message *m,
+                    int *code);
 
 /* notify_kept.c: a slice of what has to be kept, as much as a turn has time for. False: there is nothing at present. */
 bool notify_keep(struct notify *n, const struct core_time *t);

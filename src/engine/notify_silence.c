@@ -1,4 +1,5 @@
-/* Silences: services of which nothing is told for a while. Each is kept under a key of its own, which every node may write. */
+/* Silences: services of which nothing is told for a while. Each is kept under a key of its own, which every node may
+ * write. */
 #include <fnmatch.h>
 #include <inttypes.h>
 #include <stdio.h>
@@ -13,7 +14,8 @@
 bool notify_matches(const char *pattern, const char *name)
 {
     char a[TAG_MAX + 1], b[TAG_MAX + 1];
-    return strlen(pattern) <= TAG_MAX && strlen(name) <= TAG_MAX && fnmatch(label_fold(pattern, a), label_fold(name, b), 0) == 0;
+    return strlen(pattern) <= TAG_MAX && strlen(name) <= TAG_MAX &&
+           fnmatch(label_fold(pattern, a), label_fold(name, b), 0) == 0;
 }
 
 static struct silence *find(const struct notify *n, const char *folded)
@@ -90,8 +92,9 @@ int notify_silence(struct notify *n, const struct notify_silence *s, const struc
         rc = err_set(e, ERR_BADARG, "a note has at most %d bytes", SILENCE_NOTE_MAX);
     if (rc != 0)
         return rc;
-    const struct notify_silence x = {
-        .service = label_fold(s->service, folded), .until_us = s->until_us > t->wall_us ? s->until_us : 0, .note = s->note};
+    const struct notify_silence x = {.service = label_fold(s->service, folded),
+                                     .until_us = s->until_us > t->wall_us ? s->until_us : 0,
+                                     .note = s->note};
     rc = set(n, &x, e);
     if (rc == 0)
         keep(n, &x);

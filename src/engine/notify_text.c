@@ -1,5 +1,5 @@
-/* Messages as text. The summary has to say it all in a subject: where, then what, the worst first, as much as fits. The text goes
- * on with what has happened and when, how the services are now, and what to type next. */
+/* Messages as text. The summary has to say it all in a subject: where, then what, the worst first, as much as fits. The
+ * text goes on with what has happened and when, how the services are now, and what to type next. */
 #include "engine/notify_text.h"
 
 #include <inttypes.h>
@@ -81,7 +81,8 @@ static uint32_t n_registered(const struct notify_message *m)
     return 0;
 }
 
-/* Does another phrase say it, too? Those who failed before the last one were told of already: "3 of 5" would be half the truth. */
+/* Does another phrase say it, too? Those who failed before the last one were told of already: "3 of 5" would be half
+ * the truth. */
 static bool is_said(const struct notify_message *m, enum notice_kind kind)
 {
     return m->n_services == 1 && kind == NOTICE_CRITICAL && m->n_by_kind[NOTICE_EMPTY] > 0 && n_registered(m) > 1;
@@ -152,7 +153,8 @@ char *notify_summary(const struct notify_message *m, char out[NOTIFY_SUMMARY_MAX
         if (*c < ' ' || *c > '~')
             *c = '?';
     bool is_cut = l.len >= NOTIFY_SUMMARY_MAX;
-    (void)snprintf(out, NOTIFY_SUMMARY_MAX, "%.*s%s", is_cut ? NOTIFY_SUMMARY_MAX - 4 : (int)l.len, l.text, is_cut ? "..." : "");
+    (void)snprintf(out, NOTIFY_SUMMARY_MAX, "%.*s%s", is_cut ? NOTIFY_SUMMARY_MAX - 4 : (int)l.len, l.text,
+                   is_cut ? "..." : "");
     return out;
 }
 
@@ -164,8 +166,9 @@ static void put_clean(struct buf *out, const char *text)
     size_t len = strlen(text), n;
     for (const uint8_t *at = (const uint8_t *)text; len > 0; at += n, len -= n) {
         n = utf8_char_len(at, len);
-        bool is_control = n == 0 || *at < ' ' || *at == 0x7f || (n == 2 && at[0] == 0xc2 && at[1] < 0xa0) ||
-                          (n == 3 && at[0] == 0xe2 && at[1] == 0x80 && at[2] >= 0xa8 && at[2] <= 0xae); /* ends or turns a line */
+        bool is_control =
+            n == 0 || *at < ' ' || *at == 0x7f || (n == 2 && at[0] == 0xc2 && at[1] < 0xa0) ||
+            (n == 3 && at[0] == 0xe2 && at[1] == 0x80 && at[2] >= 0xa8 && at[2] <= 0xae); /* ends or turns a line */
         n = n == 0 ? 1 : n;
         if (is_control)
             buf_putc(out, *at == '\n' || *at == '\t' ? ' ' : '?');
@@ -222,7 +225,8 @@ static void put_services(struct buf *out, const struct notify_message *m, size_t
         const struct notice *n = &m->notices[i];
         if (n->service == NULL || n->n_registered == 0 || !is_newest(m, n))
             continue;
-        buf_printf(out, "%s%" PRIu32 " of %" PRIu32 " instances of ", n_lines == 0 ? "\n" : "", n->n_served, n->n_registered);
+        buf_printf(out, "%s%" PRIu32 " of %" PRIu32 " instances of ", n_lines == 0 ? "\n" : "", n->n_served,
+                   n->n_registered);
         put_clean(out, n->service);
         buf_puts(out, " are served.\n");
         n_lines++;

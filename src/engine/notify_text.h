@@ -1,7 +1,7 @@
 /* A message for people, and in the forms that others expect: mail, syslog, chat rooms, Alertmanager. Pure.
  *
- * Names, and above all what checks have said, come from the network. No byte of them can end a header, begin a line, or talk to a
- * terminal. */
+ * Names, and above all what checks have said, come from the network. No byte of them can end a header, begin a line, or
+ * talk to a terminal. */
 #ifndef ENGINE_NOTIFY_TEXT_H
 #define ENGINE_NOTIFY_TEXT_H
 
@@ -12,7 +12,8 @@
 
 /* "web: 3 of 5 instances critical": ASCII, one line. Returns out. */
 char *notify_summary(const struct notify_message *m, char out[NOTIFY_SUMMARY_MAX]);
-/* What an operator wants to know at night, in a few lines that end with '\n'; at most `max` notices are listed, and as many services. */
+/* What an operator wants to know at night, in a few lines that end with '\n'; at most `max` notices are listed, and as
+ * many services. */
 void notify_text(const struct notify_message *m, size_t max, struct buf *out);
 /* The summary and the reasons, as many as fit in a line of syslog, without its end. */
 void notify_line(const struct notify_message *m, struct buf *out);

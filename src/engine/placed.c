@@ -175,12 +175,11 @@ void placed_drop(struct placed *p, bool (*has)(void *arg, const char *name), voi
 static void bury_files(struct placed *p)
 {
     size_t n = 0;
-    for (size_t i = 0; i < p->n_files; i++) {
+    for (size_t i = 0; i < p->n_files; i++)
         if (p->files[i]->is_gone)
             file_free(p->files[i]);
         else
             p->files[n++] = p->files[i];
-    }
     p->n_files = n;
 }
 

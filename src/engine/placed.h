@@ -1,4 +1,5 @@
-/* The service files as a whole: what each of them said when it was last good, and what of it holds in the registry. Pure.
+/* The service files as a whole: what each of them said when it was last good, and what of it holds in the registry.
+ * Pure.
  *
  *     a file was read  ──► placed_put / placed_spoil / placed_drop     what the files say
  *     placed_apply     ──► place, take                                 what differs from what holds
@@ -19,7 +20,8 @@ struct placed;
 /* How differences are carried out. */
 struct placed_sink {
     void *arg;
-    /* ERR_BADARG, ERR_LIMIT with a text: it cannot be, now; asked for again at each placed_apply. ERR_NOMEM ends the apply. */
+    /* ERR_BADARG, ERR_LIMIT with a text: it cannot be, now; asked for again at each placed_apply. ERR_NOMEM ends the
+     * apply. */
     int (*place)(void *arg, const struct service_file_item *item, const char *file, struct err *e);
     int (*take)(void *arg, const char *service, const char *id); /* 0 or ERR_NOMEM */
     /* What is wrong with an item of a file, "web.json:7: ...". */
@@ -37,7 +39,8 @@ void placed_free(struct placed *p); /* NULL is allowed */
 /* Has the file been read with this mark (a hash of its bytes), whether it was good or not? */
 bool placed_is_read(const struct placed *p, const char *name, uint64_t mark);
 /* The file has this content, which is taken over in any case. `is_new`: it was not there before. ERR_NOMEM. */
-int placed_put(struct placed *p, const char *name, uint64_t mark, struct service_file *content, bool *is_new) MUST_CHECK;
+int placed_put(struct placed *p, const char *name, uint64_t mark, struct service_file *content,
+               bool *is_new) MUST_CHECK;
 /* The file could not be read, or is wrong: what it said before holds. ERR_NOMEM. */
 int placed_spoil(struct placed *p, const char *name, uint64_t mark) MUST_CHECK;
 /* The number of instances in what the file said when it was last good. */
@@ -46,8 +49,8 @@ size_t placed_says(const struct placed *p, const char *name);
 void placed_drop(struct placed *p, bool (*has)(void *arg, const char *name), void (*gone)(void *arg, const char *name),
                  void *arg);
 
-/* Makes what the files say hold. First all that goes, then what comes or is another; what cannot be placed is tried once more
- * at the end. ERR_NOMEM: what was done holds, call again. */
+/* Makes what the files say hold. First all that goes, then what comes or is another; what cannot be placed is tried
+ * once more at the end. ERR_NOMEM: what was done holds, call again. */
 int placed_apply(struct placed *p, const struct placed_sink *sink) MUST_CHECK;
 void placed_counts(const struct placed *p, struct placed_counts *out);
 

@@ -1,8 +1,8 @@
 /* Subjects by name, in the order of their newest notices.
  *
- * What has no end of its own must not stay for ever: an instance whose lease ended may never come back. So who is no longer
- * registered, and what is over, has lapsed: it goes when a new problem needs its place, or after a day. When there are more problems
- * than places, the others are counted. */
+ * What has no end of its own must not stay for ever: an instance whose lease ended may never come back. So who is no
+ * longer registered, and what is over, has lapsed: it goes when a new problem needs its place, or after a day. When
+ * there are more problems than places, the others are counted. */
 #include "engine/problems.h"
 
 #include <ctype.h>

@@ -408,7 +408,8 @@ static void set_limits(struct world *w, const struct answer_limits *limits)
 }
 
 /* `regions` are the world's from now on. */
-static int build_world(struct publisher *p, const struct publish_options *o, struct regions *regions, struct world **out)
+static int build_world(struct publisher *p, const struct publish_options *o, struct regions *regions,
+                       struct world **out)
 {
     struct world *w;
     int rc = world_new(o->n_domains, o->n_clusters, &w);

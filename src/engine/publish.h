@@ -32,8 +32,8 @@ struct publish_options {
     struct answer_limits limits;
     const struct dns_name *clusters; /* folded exact: parts of the domains that other clusters have */
     size_t n_clusters;
-    uint8_t failover[FAILOVER_MAX];  /* for services that nobody has heard of: service_policy.failover */
-    bool has_failover;               /* some service has */
+    uint8_t failover[FAILOVER_MAX]; /* for services that nobody has heard of: service_policy.failover */
+    bool has_failover;              /* some service has */
     struct regions_options regions;
 };
 
@@ -41,7 +41,8 @@ int publisher_new(struct answers *a, const struct registry *r, struct publisher 
 /* After the workers have ended, before answers_free and registry_free. */
 void publisher_free(struct publisher *p);
 /* Domains, static records and options, at start and on reload. All or nothing; takes effect at once. Costs O(names) if
- * the domains, their records or a TTL changed, else O(static records), and the building of the names that are marked. */
+ * the domains, their records or a TTL changed, else O(static records), and the building of the names that are
+ * marked. */
 int publish_configure(struct publisher *p, const struct publish_options *o, uint64_t now_ms) MUST_CHECK;
 /* EFFECT_CHANGE and EFFECT_LEASE; others are ignored. O(names of the instance), no building. When memory is short the
  * touched names stay marked and are built at a later flush: nothing is lost. `can_wait`: no reply tells of it, so the
@@ -73,17 +74,18 @@ uint64_t publish_visits(const struct publisher *p);
 struct publish_shares {
     size_t n;         /* regions, by their numbers less 1 */
     bool is_regional; /* false: nobody is in a region, so all clients get all instances */
-    /* Weight in each region, with its part of those that are in none: in answers; registered, and in answers at some time;
-     * and what is normal there. */
+    /* Weight in each region, with its part of those that are in none: in answers; registered, and in answers at some
+     * time; and what is normal there. */
     uint64_t served[SPILL_REGIONS_MAX], present[SPILL_REGIONS_MAX], expected[SPILL_REGIONS_MAX];
     uint8_t shares[SPILL_REGIONS_MAX * SPILL_REGIONS_MAX]; /* as spill_plan fills them */
 };
 /* Whether anybody asks or not. O(instances). */
 void publish_shares(struct publisher *p, const struct service *s, struct publish_shares *out);
 const char *publish_region_of(const struct publisher *p, const struct instance *i); /* NULL: it is in none */
-const char *publish_region_name(const struct publisher *p, size_t region); /* NULL: there are no more */
-/* Told when clients of a region have begun to be sent elsewhere for a service that they ask for, and when all of them are at home
- * again: after SPILL_TELL_MS, so that it is known how far it goes, and only if it is still so. From within a flush. */
+const char *publish_region_name(const struct publisher *p, size_t region);          /* NULL: there are no more */
+/* Told when clients of a region have begun to be sent elsewhere for a service that they ask for, and when all of them
+ * are at home again: after SPILL_TELL_MS, so that it is known how far it goes, and only if it is still so. From within
+ * a flush. */
 #define SPILL_TELL_MS 10000
 typedef void publish_spill_hook(void *arg, const struct service *s, size_t region, const struct publish_shares *now);
 void publish_on_spill(struct publisher *p, publish_spill_hook *hook, void *arg);
@@ -106,7 +108,8 @@ struct publish_pick {
     const struct region_address *address; /* how this client reaches it; NULL: at its own address */
     uint16_t port;
 };
-int publish_pick(struct publisher *p, const struct publish_wanted *w, struct publish_pick *out, struct err *e) MUST_CHECK;
+int publish_pick(struct publisher *p, const struct publish_wanted *w, struct publish_pick *out,
+                 struct err *e) MUST_CHECK;
 
 #define REVERSE_MAX 8 /* instances that the name of an address leads to */
 

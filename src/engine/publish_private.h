@@ -38,8 +38,8 @@ struct pub_hot {
     uint64_t lapse_ms;        /* as published */
     struct wheel_entry bound; /* when the lapse bound is to be looked at */
     uint64_t looked_ms;
-    uint64_t rest_ms; /* lease clock: until then it is not built again for changes that nobody waits for */
-    uint64_t regions; /* whose clients ask for it: the bit of a region is its number less 1 */
+    uint64_t rest_ms;        /* lease clock: until then it is not built again for changes that nobody waits for */
+    uint64_t regions;        /* whose clients ask for it: the bit of a region is its number less 1 */
     uint64_t spilling, told; /* of a service: regions that spill over, and those that people know of; bits as above */
     struct list untold;      /* in publisher->untold until that is told */
     uint64_t tell_ms;
@@ -50,19 +50,19 @@ struct pub_name {
     struct list link;     /* in pub_service->names; not PUB_SERVICE */
     struct list dirty;    /* in pub_service->dirty while marked */
     struct pub_service *service;
-    uint8_t kind;             /* enum pub_kind */
-    bool is_udp;              /* PUB_PORT */
-    bool is_placed;           /* its nodes are there, or were found not to be wanted */
-    bool is_awaited;          /* marked by a change that somebody waits for */
-    bool is_unordered;        /* a carrier came out of order: pub_next puts it right */
-    uint32_t pick;            /* position of PICK, counts up */
-    struct list carriers;     /* pub_carriers; PUB_SERVICE: empty, it has service->ordered */
-    struct instance *owner;   /* PUB_LABEL: the instance with this id; NULL: only a tag */
-    struct pub_hot *hot;      /* owned; NULL: cold */
-    struct pub_place *places; /* owned, one for each domain of the world */
+    uint8_t kind;                /* enum pub_kind */
+    bool is_udp;                 /* PUB_PORT */
+    bool is_placed;              /* its nodes are there, or were found not to be wanted */
+    bool is_awaited;             /* marked by a change that somebody waits for */
+    bool is_unordered;           /* a carrier came out of order: pub_next puts it right */
+    uint32_t pick;               /* position of PICK, counts up */
+    struct list carriers;        /* pub_carriers; PUB_SERVICE: empty, it has service->ordered */
+    struct instance *owner;      /* PUB_LABEL: the instance with this id; NULL: only a tag */
+    struct pub_hot *hot;         /* owned; NULL: cold */
+    struct pub_place *places;    /* owned, one for each domain of the world */
     struct spill_memory *normal; /* owned, one for each region; NULL: nothing is known */
-    struct pub_place *next;   /* owned, of the world that is being built by publish_configure */
-    char label[];             /* folded */
+    struct pub_place *next;      /* owned, of the world that is being built by publish_configure */
+    char label[];                /* folded */
 };
 
 struct pub_carrier {
@@ -100,12 +100,14 @@ struct pub_member {
 struct pub_members {
     struct pub_member *items, *by_priority; /* owned; the second is sorted for SRV */
     size_t n, cap;
-    uint32_t n_registered, n_passing, n_served, n_starting; /* that carry the name; served ones may pass or be guarded */
+    /* that carry the name; served ones may pass or be guarded */
+    uint32_t n_registered, n_passing, n_served, n_starting;
     uint32_t n_named; /* of `items`, by the name of a host, which may have several addresses */
     uint64_t lapse_ms;
     bool is_one_priority;
     bool is_regional; /* it matters who asks */
-    uint64_t homes, reached; /* regions that have some, and those whose clients get other addresses of some; bits as in pub_hot */
+    /* regions that have some, and those whose clients get other addresses of some; bits as in pub_hot */
+    uint64_t homes, reached;
 };
 
 /* For whom a body is built; all 0: for everybody. */
@@ -130,20 +132,20 @@ struct publisher {
     struct list hot;     /* pub_hots, the one that was looked at longest ago first */
     struct publish_counts counts;
     uint64_t visits;
-    uint64_t work; /* members of the bodies that were built for the name at hand */
+    uint64_t work;  /* members of the bodies that were built for the name at hand */
     bool has_wants; /* some were left for the next turn */
     bool needs_sync;
     uint64_t now_ms;          /* of the latest flush */
     uint64_t retry_ms;        /* after a flush for which memory was short */
     uint64_t behind_since_ms; /* clock_mono_ms; 0: not behind */
     uint32_t ttl_floor_s;
-    struct buf recipe; /* of the world */
-    const struct regions *regions; /* of the world that is there, or being built; NULL: there are none */
+    struct buf recipe;                      /* of the world */
+    const struct regions *regions;          /* of the world that is there, or being built; NULL: there are none */
     uint32_t n_spilling[SPILL_REGIONS_MAX]; /* services, by region */
     struct list untold;                     /* pub_hots, the one that is to be told first at the front */
     publish_spill_hook *spilled;            /* NULL: nobody is told */
     void *spilled_arg;
-    struct pub_view view;          /* while a body is built */
+    struct pub_view view;                                  /* while a body is built */
     uint8_t shares[SPILL_REGIONS_MAX * SPILL_REGIONS_MAX]; /* of the name at hand; see spill_plan */
     struct body_source source;
     struct pub_members members;
@@ -209,27 +211,31 @@ uint8_t pub_regions_draw(struct publisher *p, struct pub_name *n, uint8_t client
 uint8_t pub_region_of(const struct regions *r, const struct description *d); /* 0: it is in none */
 /* The addresses for the clients of a region, which may be 0; NULL: its own will do. */
 const struct region_address *pub_region_address(const struct publisher *p, const struct description *d, uint8_t client);
-/* The two halves of a plan. What is registered of a name in each region, in weight times the number of regions; false: nobody
- * is in one. Then that with what was lost, and the shares of it, as spill_plan has them. */
+/* The two halves of a plan. What is registered of a name in each region, in weight times the number of regions; false:
+ * nobody is in one. Then that with what was lost, and the shares of it, as spill_plan has them. */
 bool pub_regions_weigh(const struct publisher *p, struct pub_name *n, struct spill_region *regions);
-void pub_regions_share(const struct publisher *p, const struct pub_name *n, struct spill_region *regions, uint8_t *shares);
-/* Is the instance one of those that the clients of p->view get? Inlined, since each region's body is made of few of many. */
+void pub_regions_share(const struct publisher *p, const struct pub_name *n, struct spill_region *regions,
+                       uint8_t *shares);
+/* Is the instance one of those that the clients of p->view get? Inlined, since each region's body is made of few of
+ * many. */
 static inline bool pub_is_at_home(const struct publisher *p, const struct pub_member *m)
 {
     return p->view.home == 0 || m->region == 0 || m->region == p->view.home;
 }
 /* The addresses of it that they get; NULL: its host is unknown. `own`: room for them. */
-const struct host_addresses *pub_reach(const struct publisher *p, const struct pub_member *m, struct host_addresses *own);
+const struct host_addresses *pub_reach(const struct publisher *p, const struct pub_member *m,
+                                       struct host_addresses *own);
 /* What is known by the numbers of regions, which will mean others. */
 void pub_regions_forget(struct publisher *p);
 bool pub_regions_miss(const struct publisher *p, const struct pub_name *n); /* less is there than is normal */
 /* Who is deregistered is not missed. */
 void pub_regions_effect(struct publisher *p, struct pub_service *s, const struct effect *x);
-/* Fills in what a new body of the name leads to. `before`: the one in whose place it comes, or NULL. ERR_NOMEM: some of it
- * is there. */
+/* Fills in what a new body of the name leads to. `before`: the one in whose place it comes, or NULL. ERR_NOMEM: some of
+ * it is there. */
 int pub_regions_build(struct publisher *p, struct pub_name *n, const struct dns_name *apex,
                       const struct answer_body *before, struct answer_body *b) MUST_CHECK;
-/* These are for a body and all that it leads to. `kept`: what is served from now on, or NULL; rotation goes on there. */
+/* These are for a body and all that it leads to. `kept`: what is served from now on, or NULL; rotation goes on
+ * there. */
 void pub_body_retire(struct publisher *p, struct answer_body *b, const struct answer_body *kept);
 void pub_body_set_lapse(struct answer_body *b, uint64_t lapse_ms);
 bool pub_body_is_used(const struct answer_body *b, uint64_t *regions); /* adds the regions whose clients asked */
@@ -240,7 +246,7 @@ void pub_body_set_used(struct answer_body *b, bool is_used, uint64_t regions);
 void pub_spilling_note(struct publisher *p, struct pub_name *n, const struct spill_region *regions);
 /* The name cools or goes, or its regions do. */
 void pub_spilling_forget(struct publisher *p, struct pub_hot *hot);
-void pub_spilling_tell(struct publisher *p);             /* what is due */
+void pub_spilling_tell(struct publisher *p);              /* what is due */
 uint64_t pub_spilling_next_ms(const struct publisher *p); /* UINT64_MAX: nothing */
 
 /* What the targets of a service end with: they are ID.NAME.D. False: too long. */

@@ -3,14 +3,15 @@
  *     body ──► by region of the client ──► body of its home
  *                                     └──► while some spill over: by lot ──► bodies of its home and of other regions
  *
- * An answer has the instances of one region, because clients do not take the first one: of a mixture some would always be
- * elsewhere. So it is decided for each question where it goes, by the shares of engine/spill.h. An instance that is in no
- * region is at home everywhere: it is in each of these bodies, and its weight counts for all regions in equal parts.
+ * An answer has the instances of one region, because clients do not take the first one: of a mixture some would always
+ * be elsewhere. So it is decided for each question where it goes, by the shares of engine/spill.h. An instance that is
+ * in no region is at home everywhere: it is in each of these bodies, and its weight counts for all regions in equal
+ * parts.
  *
- * All of them are built with the body that leads to them and go with it; only rotation goes on. Whoever is sent to a region gets the
- * same body of it, so that each instance is written once more and not once for each region; but clients for whom some
- * instance has another address (ADDR) have bodies of their own. A region without a client that asks has none: the first one
- * waits for a flush, as for a cold name. */
+ * All of them are built with the body that leads to them and go with it; only rotation goes on. Whoever is sent to a
+ * region gets the same body of it, so that each instance is written once more and not once for each region; but clients
+ * for whom some instance has another address (ADDR) have bodies of their own. A region without a client that asks has
+ * none: the first one waits for a flush, as for a cold name. */
 #include "engine/publish_private.h"
 
 #include <stdlib.h>
@@ -31,7 +32,8 @@ uint8_t pub_region_of(const struct regions *r, const struct description *d)
 /* NULL: that is known, or there is no region that it could be in. */
 static const char *assumed_region(const struct publisher *p, const char *service, const struct description *d)
 {
-    if (p->regions == NULL || p->regions->own == 0 || description_regions(d)->name != NULL || pub_region_of(p->regions, d) != 0)
+    if (p->regions == NULL || p->regions->own == 0 || description_regions(d)->name != NULL ||
+        pub_region_of(p->regions, d) != 0)
         return NULL;
     const struct service *s = registry_service(p->registry, service);
     const struct instance *i = s != NULL ? registry_instance(s, d->id) : NULL;
@@ -89,7 +91,8 @@ const struct region_address *pub_region_address(const struct publisher *p, const
     return NULL;
 }
 
-const struct host_addresses *pub_reach(const struct publisher *p, const struct pub_member *m, struct host_addresses *own)
+const struct host_addresses *pub_reach(const struct publisher *p, const struct pub_member *m,
+                                       struct host_addresses *own)
 {
     const struct description *d = m->instance->desc;
     const struct region_address *a = pub_region_address(p, d, p->view.client);
@@ -130,7 +133,8 @@ bool pub_regions_weigh(const struct publisher *p, struct pub_name *n, struct spi
     return is_regional;
 }
 
-void pub_regions_share(const struct publisher *p, const struct pub_name *n, struct spill_region *regions, uint8_t *shares)
+void pub_regions_share(const struct publisher *p, const struct pub_name *n, struct spill_region *regions,
+                       uint8_t *shares)
 {
     for (size_t k = 0; k < p->regions->n; k++) {
         regions[k].near = p->regions->list[k].near;
@@ -231,7 +235,8 @@ struct building {
     struct pub_name *n;
     const struct dns_name *apex;
     struct answer_body *first; /* the name's own, which is to know of the others */
-    struct answer_body *homes[SPILL_REGIONS_MAX + 1]; /* by region: for all clients who get the addresses that everybody gets */
+    /* by region: for all clients who get the addresses that everybody gets */
+    struct answer_body *homes[SPILL_REGIONS_MAX + 1];
 };
 
 /* `p->source` is filled. */
@@ -362,5 +367,6 @@ void pub_body_set_used(struct answer_body *b, bool is_used, uint64_t regions)
 {
     atomic_store_explicit(&b->is_used, is_used, memory_order_relaxed);
     for (uint8_t region = 1; region < b->n_others; region++)
-        atomic_store_explicit(&body_others(b)[region].is_used, (regions >> (region - 1) & 1) != 0, memory_order_relaxed);
+        atomic_store_explicit(&body_others(b)[region].is_used, (regions >> (region - 1) & 1) != 0,
+                              memory_order_relaxed);
 }

@@ -211,7 +211,8 @@ static const struct dns_name *target_apex(const struct world *w)
 }
 
 /* As many records as stay small. */
-static void fill_source(struct publisher *p, const struct dns_name *apex, const struct instance *const *members, size_t n)
+static void fill_source(struct publisher *p, const struct dns_name *apex, const struct instance *const *members,
+                        size_t n)
 {
     struct body_source *s = &p->source;
     body_source_reset(s);

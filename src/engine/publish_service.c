@@ -145,8 +145,8 @@ static void add_members(struct publisher *p, const struct body_set_source *set, 
     }
 }
 
-/* Where all at home have IPv6 alone, clients without it are sent elsewhere. Not the other way round: clients that have both
- * prefer IPv6, and would leave home for it. */
+/* Where all at home have IPv6 alone, clients without it are sent elsewhere. Not the other way round: clients that have
+ * both prefer IPv6, and would leave home for it. */
 static void add_addresses(struct publisher *p, uint16_t type, uint32_t ttl_s, const struct service_policy *policy)
 {
     const struct pub_members *m = &p->members;

@@ -1,9 +1,9 @@
 /* Who spills over, for people: the log, `rollcall ls`, /metrics.
  *
  * A service is looked at whenever its answers by region are planned, so that costs next to nothing, and is true for
- * clients that ask. While a region spills over its service stays hot, and is planned again each minute: so the end is noticed
- * though nobody may ask any more. People are told a little later, of what is still so then: a rack that fails is one line with
- * the whole of it, and an instance on the edge is not a line for each time.
+ * clients that ask. While a region spills over its service stays hot, and is planned again each minute: so the end is
+ * noticed though nobody may ask any more. People are told a little later, of what is still so then: a rack that fails
+ * is one line with the whole of it, and an instance on the edge is not a line for each time.
  *
  * While nobody at all is served there is nowhere to spill to: that is neither beginning nor end. */
 #include "engine/publish_private.h"

@@ -216,7 +216,8 @@ void pub_cool_run(struct publisher *p)
         uint64_t regions = 0;
         if (take_use(p, name, &regions) || hot->spilling != 0) { /* so that its end is told, asked for or not */
             hot_again(p, hot);
-            if (regions != hot->regions || pub_regions_miss(p, name) || hot->spilling != 0) /* what is missed is forgotten in time */
+            /* what is missed is forgotten in time */
+            if (regions != hot->regions || pub_regions_miss(p, name) || hot->spilling != 0)
                 pub_name_mark(p, name);
             hot->regions = regions;
         } else {

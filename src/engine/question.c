@@ -14,8 +14,8 @@
 #include "dns/name.h"
 #include "dns/wire.h"
 
-#define UNDERSCORE  0x5f
-#define TO_HYPHEN   0x72 /* '_' ^ '-' */
+#define UNDERSCORE 0x5f
+#define TO_HYPHEN  0x72 /* '_' ^ '-' */
 
 #define QUESTION_FIXED 5                   /* the root, type, class */
 #define ONE_QUESTION   (UINT64_C(1) << 48) /* the header's four counts as one number */

@@ -10,11 +10,11 @@
 #include "dns/proto.h"
 #include "engine/cookie.h"
 
-enum question_extra { /* options that the answer's OPT may get beside what its name says */
-    QUESTION_KEEPALIVE = 1 << 0, /* the client sent RFC 7828 */
-    QUESTION_STALE = 1 << 1,     /* not of the packet: what is answered may be out of date */
-    QUESTION_COOKIE = 1 << 2,    /* the client sent RFC 7873 */
-    QUESTION_SUBNET = 1 << 3,    /* the client sent RFC 7871 */
+enum question_extra {                              /* options that the answer's OPT may get beside what its name says */
+                      QUESTION_KEEPALIVE = 1 << 0, /* the client sent RFC 7828 */
+                      QUESTION_STALE = 1 << 1,     /* not of the packet: what is answered may be out of date */
+                      QUESTION_COOKIE = 1 << 2,    /* the client sent RFC 7873 */
+                      QUESTION_SUBNET = 1 << 3,    /* the client sent RFC 7871 */
 };
 
 /* RFC 7871 section 6: family, source prefix length, scope prefix length, address. */
@@ -57,8 +57,8 @@ static inline size_t question_udp_limit(const struct question *q)
 void question_read(struct question *q, const uint8_t *packet, size_t len, size_t cap);
 /* Is the subnet that the client sent one, as section 6 of its RFC has it? */
 bool question_subnet_is_sound(const struct question *q);
-/* Writes the query again behind the question, which is still there: an OPT with the cookie and the subnet. Returns its length, at most
- * ANSWER_AGAIN_MAX. */
+/* Writes the query again behind the question, which is still there: an OPT with the cookie and the subnet. Returns its
+ * length, at most ANSWER_AGAIN_MAX. */
 size_t question_write(const struct question *q, uint8_t *packet, size_t cap);
 /* Folds a name of `len` bytes in wire form into q's arrays: for the links of a CNAME chain. It stands in a buffer of
  * which `cap` >= len bytes are left. */

@@ -1,6 +1,7 @@
-/* Subnets may lie in each other, and the longest wins. So that a lookup is one binary search, and most of IPv4 need none,
- * they are cut into ranges that do not overlap. That is one way through the subnets in the order of their first addresses, with those
- * that are open around the place at hand on a stack: a range begins where a subnet begins, and where the innermost one ends. */
+/* Subnets may lie in each other, and the longest wins. So that a lookup is one binary search, and most of IPv4 need
+ * none, they are cut into ranges that do not overlap. That is one way through the subnets in the order of their first
+ * addresses, with those that are open around the place at hand on a stack: a range begins where a subnet begins, and
+ * where the innermost one ends. */
 #include "engine/regions.h"
 
 #include <stdlib.h>
@@ -63,7 +64,9 @@ static int by_place(const void *a, const void *b)
 static bool end_of(const struct subnet *s, struct region_number *out)
 {
     out->at[0] = s->first.at[0] | (s->prefix_len < 64 ? UINT64_MAX >> s->prefix_len : 0);
-    out->at[1] = s->first.at[1] | (s->prefix_len <= 64 ? UINT64_MAX : s->prefix_len < 128 ? UINT64_MAX >> (s->prefix_len - 64) : 0);
+    out->at[1] = s->first.at[1] | (s->prefix_len <= 64   ? UINT64_MAX
+                                   : s->prefix_len < 128 ? UINT64_MAX >> (s->prefix_len - 64)
+                                                         : 0);
     if (++out->at[1] == 0)
         out->at[0]++;
     return (out->at[0] | out->at[1]) != 0;
@@ -180,7 +183,8 @@ int regions_new(const struct regions_options *o, struct regions **out)
 /* ── looking up ── */
 
 /* The last range that does not begin behind the address. */
-static const struct region_range *range_at(const struct regions *r, const struct region_map *m, const struct region_number *a)
+static const struct region_range *range_at(const struct regions *r, const struct region_map *m,
+                                           const struct region_number *a)
 {
     const struct region_range *at = &r->ranges[m->first];
     for (uint32_t n = m->n, half; n > 1; n -= half) {

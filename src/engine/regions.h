@@ -1,6 +1,6 @@
-/* Regions by address: where a client or an instance is. Made from the configuration as a whole and never changed; workers
- * read it as part of the world. Regions have numbers from 1, in the order of their names, which is the same on all nodes; 0
- * is no region. */
+/* Regions by address: where a client or an instance is. Made from the configuration as a whole and never changed;
+ * workers read it as part of the world. Regions have numbers from 1, in the order of their names, which is the same on
+ * all nodes; 0 is no region. */
 #ifndef ENGINE_REGIONS_H
 #define ENGINE_REGIONS_H
 
@@ -15,9 +15,9 @@
 
 struct regions_options {
     const struct config_region *regions;
-    size_t n;        /* 0: there are no regions */
-    const char *own; /* the region of clients that are in no subnet, folded; NULL: none */
-    uint8_t threshold;                   /* see engine/spill.h */
+    size_t n;                               /* 0: there are no regions */
+    const char *own;                        /* the region of clients that are in no subnet, folded; NULL: none */
+    uint8_t threshold;                      /* see engine/spill.h */
     const struct config_network *resolvers; /* whose clients' subnets are believed */
     size_t n_resolvers;
 };
@@ -56,7 +56,8 @@ struct regions {
 
 /* ERR_NOMEM. One allocation: freed or retired by its owner. */
 int regions_new(const struct regions_options *o, struct regions **out) MUST_CHECK;
-/* The region of the longest subnet that holds the address of `len` bytes (4 or 16, else it is in none); 0: it is in none. */
+/* The region of the longest subnet that holds the address of `len` bytes (4 or 16, else it is in none); 0: it is in
+ * none. */
 uint8_t regions_search(const struct regions *r, const uint8_t *address, size_t len);
 static inline uint8_t regions_at(const struct regions *r, const uint8_t *address, size_t len)
 {

@@ -44,8 +44,8 @@ struct reply_set {
 
 #define BODY_LINES 4 /* head, sets and groups of most bodies */
 
-/* Asks for memory, which does no harm where there is none. Inlined before gcc looks: it takes a function that only prefetches for
- * one that does nothing, and drops the calls. */
+/* Asks for memory, which does no harm where there is none. Inlined before gcc looks: it takes a function that only
+ * prefetches for one that does nothing, and drops the calls. */
 __attribute__((always_inline)) static inline void prefetch_lines(const void *at, unsigned n)
 {
     for (unsigned i = 0; i < n; i++)
@@ -78,8 +78,8 @@ void reply_put_negative(struct reply *y, const struct world_domain *d, size_t na
 void reply_put_record(struct reply *y, uint16_t owner, uint16_t type, uint16_t class, uint32_t ttl_s, const void *rdata,
                       uint16_t len);
 
-/* Nothing is published of q's name. May it be one that nobody asked for before: an id, or the name of an address? `d`: its
- * domain; NULL: none. */
+/* Nothing is published of q's name. May it be one that nobody asked for before: an id, or the name of an address? `d`:
+ * its domain; NULL: none. */
 bool reply_has_in_roster(const struct reply *y);
 bool reply_has_at_address(const struct reply *y);
 static inline bool reply_is_unasked(const struct reply *y, const struct world_domain *d)
@@ -93,7 +93,8 @@ static inline bool reply_is_unasked(const struct reply *y, const struct world_do
 }
 /* Is another cluster to be asked? `body`: of q's name; it says that others may have somebody. */
 bool reply_goes_elsewhere(struct reply *y, const struct answer_body *body);
-/* The same if there is no such name in `d`, and some service has failover. True also if that is not known yet: its service's answer is not built. */
+/* The same if there is no such name in `d`, and some service has failover. True also if that is not known yet: its
+ * service's answer is not built. */
 bool reply_nobody_goes_elsewhere(struct reply *y, const struct world_domain *d);
 /* The answer from what was chosen for the question's name, whose node there is. */
 void answer_node(struct reply *y, const struct reply_set *from);

@@ -1,10 +1,11 @@
 /* Replies in the order of requests.
  *
- * The happy path is a stream of renewals: each takes a slot and is answered in order, so a reply is written straight to the output
- * and its slot freed; nothing is copied or allocated. A reply that comes before its turn is kept as bytes in its slot.
+ * The happy path is a stream of renewals: each takes a slot and is answered in order, so a reply is written straight to
+ * the output and its slot freed; nothing is copied or allocated. A reply that comes before its turn is kept as bytes in
+ * its slot.
  *
- * What can go wrong is memory: for the ring, and then the request is refused; or for bytes that must be kept, and then nobody
- * can tell the client which reply is whose any more. */
+ * What can go wrong is memory: for the ring, and then the request is refused; or for bytes that must be kept, and then
+ * nobody can tell the client which reply is whose any more. */
 #include "engine/reply_fifo.h"
 
 #include <stdlib.h>
@@ -13,12 +14,12 @@
 #include "base/must.h"
 #include "engine/command.h"
 
-#define CAP_MIN 16
+#define CAP_MIN   16
 #define REPLY_MAX 1024 /* bytes of one reply to a write */
-#define SEQ_MASK ((1U << REPLY_SEQ_BITS) - 1)
+#define SEQ_MASK  ((1U << REPLY_SEQ_BITS) - 1)
 
 struct reply_slot {
-    char *text;   /* owned; kept bytes of a reply that is ready, NULL while it is owed */
+    char *text; /* owned; kept bytes of a reply that is ready, NULL while it is owed */
     uint32_t len;
     uint8_t type; /* enum event_type */
 };
@@ -44,7 +45,8 @@ void reply_fifo_fini(struct reply_fifo *f)
 /* Room for one more. Slots move to where their number puts them in the larger ring. */
 static int grow(struct reply_fifo *f)
 {
-    struct reply_fifo larger = {.cap = f->cap == 0 ? CAP_MIN : f->cap * 2, .head = f->head, .tail = f->tail, .kept = f->kept};
+    struct reply_fifo larger = {
+        .cap = f->cap == 0 ? CAP_MIN : f->cap * 2, .head = f->head, .tail = f->tail, .kept = f->kept};
 
     if (f->tail - f->head < f->cap)
         return 0;
@@ -101,7 +103,8 @@ static void write_ready(struct reply_fifo *f, struct resp_writer *out)
     }
 }
 
-static int keep_reply(struct reply_fifo *f, struct reply_slot *s, const struct effect *reply, const struct resp_writer *out)
+static int keep_reply(struct reply_fifo *f, struct reply_slot *s, const struct effect *reply,
+                      const struct resp_writer *out)
 {
     struct buf text;
     struct resp_writer w = {.out = &text, .is_resp3 = out->is_resp3};

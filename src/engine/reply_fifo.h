@@ -1,5 +1,6 @@
-/* The replies that a connection owes, in the order of its requests. Writes are answered when their turn has been published,
- * perhaps by a store on another thread and out of order; each has a slot, and only what is ready at the head goes out.
+/* The replies that a connection owes, in the order of its requests. Writes are answered when their turn has been
+ * published, perhaps by a store on another thread and out of order; each has a slot, and only what is ready at the head
+ * goes out.
  *
  *     head                      tail
  *      ▼                         ▼
@@ -15,8 +16,8 @@
 #include "engine/resp_write.h"
 #include "registry/registry.h"
 
-#define REPLY_FIFO_MAX 1024          /* requests of a connection on their way at most */
-#define REPLY_SEQ_BITS 24            /* of a sequence number that come back with a reply */
+#define REPLY_FIFO_MAX 1024 /* requests of a connection on their way at most */
+#define REPLY_SEQ_BITS 24   /* of a sequence number that come back with a reply */
 
 struct reply_slot;
 
@@ -44,11 +45,12 @@ static inline uint32_t reply_fifo_len(const struct reply_fifo *f)
 int reply_fifo_push(struct reply_fifo *f, enum event_type type, uint32_t *seq) MUST_CHECK;
 /* A reply that is known already, behind others that are not. At most REPLY_FIFO_MAX are owed. ERR_NOMEM. */
 int reply_fifo_push_ready(struct reply_fifo *f, const void *data, size_t len) MUST_CHECK;
-/* The reply to `seq` is here: writes it to `out`, and those behind it that were ready, or keeps it. A seq that is not owed
- * is ignored. ERR_NOMEM: it could not be kept, the order is lost, the connection must end. */
+/* The reply to `seq` is here: writes it to `out`, and those behind it that were ready, or keeps it. A seq that is not
+ * owed is ignored. ERR_NOMEM: it could not be kept, the order is lost, the connection must end. */
 int reply_fifo_fill(struct reply_fifo *f, uint32_t seq, const struct effect *reply, struct resp_writer *out) MUST_CHECK;
 
 /* The same with a reply that is written already. */
-int reply_fifo_fill_ready(struct reply_fifo *f, uint32_t seq, const void *data, size_t len, struct resp_writer *out) MUST_CHECK;
+int reply_fifo_fill_ready(struct reply_fifo *f, uint32_t seq, const void *data, size_t len,
+                          struct resp_writer *out) MUST_CHECK;
 
 #endif

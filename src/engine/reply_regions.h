@@ -1,5 +1,6 @@
-/* Where a name's body depends on who asks (engine/publish_regions.c draws how): from there to the one for the client's region, and on
- * to that of another region for those of its questions that are answered there. Internal to engine/answer*. */
+/* Where a name's body depends on who asks (engine/publish_regions.c draws how): from there to the one for the client's
+ * region, and on to that of another region for those of its questions that are answered there. Internal to
+ * engine/answer*. */
 #ifndef ENGINE_REPLY_REGIONS_H
 #define ENGINE_REPLY_REGIONS_H
 

@@ -15,7 +15,7 @@
 #include "dns/wire.h"
 
 #define RECORD_LINES 4 /* asked for at once: the processor's own prefetcher follows once it has seen the beginning */
-#define EXTRA_ONE (RR_FIXED + 16) /* an AAAA: additional records of a target in no more bytes are one record */
+#define EXTRA_ONE    (RR_FIXED + 16) /* an AAAA: additional records of a target in no more bytes are one record */
 
 /* ── who comes first ── */
 

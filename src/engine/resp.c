@@ -2,17 +2,17 @@
  * client spoke.
  *
  * The happy path is a client library: "*N", then N times "$L" and L bytes, all in one read; the words are slices of the
- * buffer and nothing is copied. Lines typed by people and scripts are split into a copy, because quotes and escapes shrink.
+ * buffer and nothing is copied. Lines typed by people and scripts are split into a copy, because quotes and escapes
+ * shrink.
  *
- * What can go wrong: a request that comes in pieces (ERR_MORE with the least length that is worth another look, so that a long
- * argument dripping in costs two looks and not one per byte); one that is too long, or framing that makes no sense: then
- * nobody knows where the next request begins, and the connection must end. A line that is wrong in itself, such as an open
- * quote, is skipped. */
+ * What can go wrong: a request that comes in pieces (ERR_MORE with the least length that is worth another look, so that
+ * a long argument dripping in costs two looks and not one per byte); one that is too long, or framing that makes no
+ * sense: then nobody knows where the next request begins, and the connection must end. A line that is wrong in itself,
+ * such as an open quote, is skipped. */
 #include "engine/resp.h"
 
 #include <stdbool.h>
 #include <string.h>
-
 
 #define HEADER_MAX 24 /* bytes of "*N\r\n" or "$L\r\n" at most */
 
@@ -93,7 +93,8 @@ static int read_word(struct resp_progress *p, char *data, size_t len, size_t max
     return 0;
 }
 
-static int parse_array(struct resp_progress *p, char *data, size_t len, size_t max, struct resp_request *rq, struct err *e)
+static int parse_array(struct resp_progress *p, char *data, size_t len, size_t max, struct resp_request *rq,
+                       struct err *e)
 {
     size_t at = 0;
     long n = 0;
@@ -144,7 +145,8 @@ static size_t unescape(const char *s, const char *end, char *out)
     return 1;
 }
 
-/* Copies a quoted part whose opening quote is at s[-1] to *w; returns the byte behind the closing quote, NULL without one. */
+/* Copies a quoted part whose opening quote is at s[-1] to *w; returns the byte behind the closing quote, NULL without
+ * one. */
 static const char *copy_quoted(const char *s, const char *end, char quote, char **w)
 {
     while (s < end) {
@@ -195,12 +197,14 @@ static int split_line(const char *line, size_t len, struct resp_request *rq, str
             return err_set(e, ERR_LIMIT, "a request may have at most %d words", RESP_ARGS_MAX);
         s = copy_word(s, end, &w);
         if (s == NULL)
-            return err_set(e, ERR_BADARG, "unbalanced quotes: word %zu must end with the quote that opened it", rq->n + 1);
+            return err_set(e, ERR_BADARG, "unbalanced quotes: word %zu must end with the quote that opened it",
+                           rq->n + 1);
         rq->args[rq->n++] = (struct resp_arg){.text = word, .len = (size_t)(w - word) - 1};
     }
 }
 
-static int parse_line(struct resp_progress *p, char *data, size_t len, size_t max, struct resp_request *rq, struct err *e)
+static int parse_line(struct resp_progress *p, char *data, size_t len, size_t max, struct resp_request *rq,
+                      struct err *e)
 {
     size_t end;
     const char *nl = memchr(data + p->scanned, '\n', len - p->scanned);

@@ -1,11 +1,11 @@
-/* Reading requests in RESP framing (the Redis protocol, RESP2 and RESP3 alike) and as inline lines. Pure and incremental: the
- * caller's buffer begins with a request, of which any number of bytes may be there.
+/* Reading requests in RESP framing (the Redis protocol, RESP2 and RESP3 alike) and as inline lines. Pure and
+ * incremental: the caller's buffer begins with a request, of which any number of bytes may be there.
  *
  *     *3\r\n$5\r\nRENEW\r\n$3\r\nweb\r\n$1\r\na\r\n        arguments by length, any bytes but NUL
  *     RENEW web "a"\n                                  one line, blanks between words, Redis' quoting
  *
- * An incomplete request is read again from its beginning when more bytes are there, but not before there can be progress
- * (`need`, `scanned`), so a connection keeps two numbers between reads and no array of arguments. */
+ * An incomplete request is read again from its beginning when more bytes are there, but not before there can be
+ * progress (`need`, `scanned`), so a connection keeps two numbers between reads and no array of arguments. */
 #ifndef ENGINE_RESP_H
 #define ENGINE_RESP_H
 
@@ -26,8 +26,8 @@ struct resp_arg {
 /* Scratch for one request, reused for all connections of a thread. */
 struct resp_request {
     struct resp_arg args[RESP_ARGS_MAX];
-    size_t n;           /* words found; 0: an empty request, without a reply */
-    size_t consumed;    /* bytes of the buffer that belong to the request */
+    size_t n;            /* words found; 0: an empty request, without a reply */
+    size_t consumed;     /* bytes of the buffer that belong to the request */
     bool is_inline;      /* the words are in `unquoted`, and not in the buffer: the next request may overwrite them */
     struct buf unquoted; /* words of an inline line */
 };
@@ -41,8 +41,8 @@ struct resp_progress {
 void resp_request_init(struct resp_request *rq);
 void resp_request_fini(struct resp_request *rq);
 
-/* Reads the request at data[0..len). `max` bounds its bytes. The buffer is not changed, so a complete request may be read
- * again later. Returns
+/* Reads the request at data[0..len). `max` bounds its bytes. The buffer is not changed, so a complete request may be
+ * read again later. Returns
  *   0           complete; words point into `data` or into rq->unquoted, until either changes
  *   ERR_MORE    incomplete, `p` remembers how far
  *   ERR_BADARG, ERR_LIMIT, ERR_NOMEM with rq->consumed > 0: this request is wrong, the next one begins after `consumed`

@@ -1,5 +1,5 @@
-/* The reply writer: one small function per type, numbers without printf because replies to renewals are made by the million.
- * Nothing can fail here but the buffer, and that remembers it. */
+/* The reply writer: one small function per type, numbers without printf because replies to renewals are made by the
+ * million. Nothing can fail here but the buffer, and that remembers it. */
 #include "engine/resp_write.h"
 
 #include <string.h>

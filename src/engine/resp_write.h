@@ -1,5 +1,6 @@
-/* Writing replies in RESP2 or RESP3. Appends to a buf, whose sticky error tells at the end whether everything fitted. What
- * RESP2 does not have is written as its nearest form: a map as a flat array, a push as an array, null as the null bulk. */
+/* Writing replies in RESP2 or RESP3. Appends to a buf, whose sticky error tells at the end whether everything fitted.
+ * What RESP2 does not have is written as its nearest form: a map as a flat array, a push as an array, null as the null
+ * bulk. */
 #ifndef ENGINE_RESP_WRITE_H
 #define ENGINE_RESP_WRITE_H
 

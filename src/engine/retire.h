@@ -1,5 +1,5 @@
-/* Memory that readers may still look at: collected while names are published, freed together once no reader can hold any
- * of it (engine/grace.h says when). Every object that can be retired is a single allocation that begins with a
+/* Memory that readers may still look at: collected while names are published, freed together once no reader can hold
+ * any of it (engine/grace.h says when). Every object that can be retired is a single allocation that begins with a
  * `struct retired`, so retiring never allocates and cannot fail. Control thread only. */
 #ifndef ENGINE_RETIRE_H
 #define ENGINE_RETIRE_H

@@ -1,9 +1,9 @@
 /* The plan is made in load: amounts of questions, in units of expected weight, that flow from each region to each. Then
  * each region's flows become slots.
  *
- * Weights are scaled so that the greater sum has SCALE_BITS bits: every product below fits 64 bits, and small worlds get
- * fractions. What can go wrong is rounding alone: amounts are rounded down, and what is missing then is
- * found again when the slots are dealt. */
+ * Weights are scaled so that the greater sum has SCALE_BITS bits: every product below fits 64 bits, and small worlds
+ * get fractions. What can go wrong is rounding alone: amounts are rounded down, and what is missing then is found again
+ * when the slots are dealt. */
 #include "engine/spill.h"
 
 #include <stdbool.h>
@@ -20,7 +20,7 @@ struct plan {
     uint64_t room[SPILL_REGIONS_MAX];  /* load up to 100 / threshold of normal */
     uint64_t limit[SPILL_REGIONS_MAX]; /* load that the header promises, in slots times weight */
     uint64_t load[SPILL_REGIONS_MAX];
-    uint64_t rest[SPILL_REGIONS_MAX]; /* of expected: goes nowhere yet */
+    uint64_t rest[SPILL_REGIONS_MAX];                     /* of expected: goes nowhere yet */
     uint32_t flow[SPILL_REGIONS_MAX * SPILL_REGIONS_MAX]; /* n * n are in use */
 };
 
@@ -96,8 +96,9 @@ static void fill_near(struct plan *p, const struct spill_region *regions, size_t
     }
 }
 
-/* How much each region takes of `rest` when the least loaded ones are filled up to one level: level * healthy - load, with
- * level = (rest + their loads) / their healthy weight. Who stands above it takes nothing, which lowers it for the others. */
+/* How much each region takes of `rest` when the least loaded ones are filled up to one level: level * healthy - load,
+ * with level = (rest + their loads) / their healthy weight. Who stands above it takes nothing, which lowers it for the
+ * others. */
 static void water_fill(const struct plan *p, uint64_t rest, uint64_t takes[SPILL_REGIONS_MAX])
 {
     bool is_out[SPILL_REGIONS_MAX] = {false}, is_settled = false;
@@ -136,8 +137,8 @@ static void fill_all(struct plan *p)
 
 /* ── slots ── */
 
-/* Who gets a slot that rounding has left over: of those below their limit the one that lacks most of a slot. There may be none, when
- * all that this region spills to is small against a slot of it: then whoever is loaded least with it. */
+/* Who gets a slot that rounding has left over: of those below their limit the one that lacks most of a slot. There may
+ * be none, when all that this region spills to is small against a slot of it: then whoever is loaded least with it. */
 static size_t next_slot(const struct plan *p, size_t from, const uint8_t *row, const uint64_t *load)
 {
     const uint32_t *flow = &p->flow[from * p->n];

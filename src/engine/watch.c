@@ -1,8 +1,8 @@
 /* Turns the history of changes into frames for one reader, as many as fit.
  *
- * The happy path: the reader is current; a change comes, one frame is written, the revision moves. A new reader without a
- * revision first gets every instance in "snapshot" frames. A registry may be larger than what a connection may have in its
- * output, so the snapshot stops when the budget is used up and goes on from there.
+ * The happy path: the reader is current; a change comes, one frame is written, the revision moves. A new reader without
+ * a revision first gets every instance in "snapshot" frames. A registry may be larger than what a connection may have
+ * in its output, so the snapshot stops when the budget is used up and goes on from there.
  *
  * What can go wrong: the history has lost what comes next, WATCH_LOST. */
 #include "engine/watch.h"
@@ -15,18 +15,18 @@
 #include "base/list.h"
 #include "engine/notices.h"
 
-#define SCAN_MAX 4096 /* changes looked at per call: most may be of other services */
+#define SCAN_MAX     4096 /* changes looked at per call: most may be of other services */
 #define FRAME_FIELDS 10
 
 struct channel {
-    char *name;   /* as subscribed; owned, `folded` is in the same block */
+    char *name; /* as subscribed; owned, `folded` is in the same block */
     char *folded;
     bool is_pattern;
 };
 
 struct watch {
     bool is_subscription, is_of_events, in_snapshot, owes_live;
-    uint64_t revision; /* what happened up to it is written; of events: the number of a notice */
+    uint64_t revision;                  /* what happened up to it is written; of events: the number of a notice */
     char service[SERVICE_NAME_MAX + 1]; /* WATCH: the only one, folded; "": all */
     struct registry_cursor walk;        /* in_snapshot */
     struct channel *channels;           /* owned */
@@ -113,10 +113,9 @@ bool watch_is_subscription(const struct watch *w)
 
 static struct channel *find_channel(const struct watch *w, const char *name, bool is_pattern)
 {
-    for (size_t i = 0; i < w->n_channels; i++) {
+    for (size_t i = 0; i < w->n_channels; i++)
         if (w->channels[i].is_pattern == is_pattern && strcmp(w->channels[i].name, name) == 0)
             return &w->channels[i];
-    }
     return NULL;
 }
 
@@ -162,10 +161,9 @@ size_t watch_n_channels(const struct watch *w)
 
 const char *watch_any_channel(const struct watch *w, bool is_pattern)
 {
-    for (size_t i = 0; i < w->n_channels; i++) {
+    for (size_t i = 0; i < w->n_channels; i++)
         if (w->channels[i].is_pattern == is_pattern)
             return w->channels[i].name;
-    }
     return NULL;
 }
 
@@ -258,10 +256,9 @@ static const struct instance *next_present(struct watch *w)
 {
     const struct instance *i;
 
-    while ((i = registry_walk_instance(&w->walk)) == NULL) {
+    while ((i = registry_walk_instance(&w->walk)) == NULL)
         if (w->service[0] != '\0' || registry_walk_service(&w->walk) == NULL)
             return NULL;
-    }
     return i;
 }
 
@@ -288,7 +285,8 @@ bool watch_is_lost(const struct watch *w, const struct command_server *s)
     return !w->is_of_events && !changes_reach(s->changes, w->revision);
 }
 
-static enum watch_result pump_events(struct watch *w, const struct command_server *s, struct resp_writer *out, size_t end)
+static enum watch_result pump_events(struct watch *w, const struct command_server *s, struct resp_writer *out,
+                                     size_t end)
 {
     const struct notice *n;
 

@@ -1,11 +1,11 @@
-/* What one connection watches: WATCH's frames or SUBSCRIBE's messages. A watch keeps a revision and, during a snapshot, the place
- * where it stopped; never a queue. So a reader that is slow costs no memory, and one that the history has overtaken is
- * dropped by its owner. Pure; control thread only.
+/* What one connection watches: WATCH's frames or SUBSCRIBE's messages. A watch keeps a revision and, during a snapshot,
+ * the place where it stopped; never a queue. So a reader that is slow costs no memory, and one that the history has
+ * overtaken is dropped by its owner. Pure; control thread only.
  *
  *     WATCH ──► [snapshot, in pieces] ──► changes since its beginning ──► "live" ──► changes as they come
  *
- * The snapshot's pieces are of different moments; what changed meanwhile follows as changes, so at "live" the reader has
- * the state of that revision.
+ * The snapshot's pieces are of different moments; what changed meanwhile follows as changes, so at "live" the reader
+ * has the state of that revision.
  *
  * Or it follows the notices (engine/notices.h), each a frame; those that are lost before they are read are left out. */
 #ifndef ENGINE_WATCH_H
@@ -28,11 +28,11 @@ int watch_new(const struct command_server *s, const char *service, const uint64_
 int watch_new_events(const struct command_server *s, const char *service, uint64_t from, struct watch **out) MUST_CHECK;
 /* For subscriptions: no channels yet, from now on. ERR_NOMEM. */
 int watch_new_subscription(const struct command_server *s, struct watch **out) MUST_CHECK;
-void watch_free(struct watch *w); /* NULL is allowed; before the registry */
+void watch_free(struct watch *w);                  /* NULL is allowed; before the registry */
 bool watch_is_subscription(const struct watch *w); /* NULL: false */
 
-/* Adding one that is there is not an error. `name`: a service, "*" for all, or with `is_pattern` a glob over the names of
- * services. ERR_LIMIT (WATCH_CHANNELS_MAX), ERR_NOMEM. */
+/* Adding one that is there is not an error. `name`: a service, "*" for all, or with `is_pattern` a glob over the names
+ * of services. ERR_LIMIT (WATCH_CHANNELS_MAX), ERR_NOMEM. */
 int watch_subscribe(struct watch *w, const char *name, bool is_pattern) MUST_CHECK;
 void watch_unsubscribe(struct watch *w, const char *name, bool is_pattern);
 size_t watch_n_channels(const struct watch *w);

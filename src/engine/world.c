@@ -285,8 +285,8 @@ static bool is_label_start(const uint8_t *name, size_t at)
     return i == at;
 }
 
-static inline const struct world_domain *find_domain(const struct world *w, size_t from, size_t end, const uint8_t *exact,
-                                                     size_t len)
+static inline const struct world_domain *find_domain(const struct world *w, size_t from, size_t end,
+                                                     const uint8_t *exact, size_t len)
 {
     for (size_t i = from; i < end; i++) {
         const struct dns_name *apex = &w->domains[i].apex;

@@ -38,17 +38,18 @@ struct world {
     _Atomic bool is_ra_always, has_chaos; /* answer_limits; a reload that changes no name stores them in place */
     const char *version, *server_id;      /* borrowed for ever */
     struct regions *regions;              /* owned; NULL: there are none */
-    /* Of the names of addresses that are in none of the domains. Each is a zone of its own: the SOA has the name that is
-     * denied where a domain's has the apex. */
+    /* Of the names of addresses that are in none of the domains. Each is a zone of its own: the SOA has the name that
+     * is denied where a domain's has the apex. */
     struct world_domain reverse;
     bool has_failover; /* some service has */
     size_t n_domains, n_clusters;
-    struct world_domain domains[]; /* behind them as many parts of theirs as other clusters have: only the apex is set */
+    /* behind them as many parts of theirs as other clusters have: only the apex is set */
+    struct world_domain domains[];
 };
 
 /* ── rotation positions ── */
 
-#define ROTATION_CHUNK  4096 /* names */
+#define ROTATION_CHUNK  4096  /* names */
 #define ROTATION_CHUNKS 16384 /* 67 million names; a service has three in each domain */
 
 typedef uint32_t rotation_position[BODY_POSITIONS];
@@ -69,8 +70,8 @@ struct answers {
     _Atomic uint64_t lease_lag_ms; /* clock_mono_ms less the lease clock */
     _Atomic uint32_t serial;       /* of synthesised SOA records */
     _Atomic enum answers_view view;
-    uint64_t key;                  /* of the table's hash, of rosters and addresses */
-    struct addresses addresses;    /* of the attached instances */
+    uint64_t key;               /* of the table's hash, of rosters and addresses */
+    struct addresses addresses; /* of the attached instances */
     struct grace grace;
     struct retire_batch batch; /* control thread: what was replaced and no grace period has begun for yet */
     unsigned n_readers;

@@ -78,10 +78,9 @@ uint64_t http_cache_version(const struct service *s, uint64_t index)
 static bool changes_nothing(const char *name)
 {
     static const char *const names[] = {"index", "wait", "stale", "cached", "token", "dc", "near"};
-    for (size_t i = 0; i < sizeof(names) / sizeof(names[0]); i++) {
+    for (size_t i = 0; i < sizeof(names) / sizeof(names[0]); i++)
         if (strcmp(names[i], name) == 0)
             return true;
-    }
     return false;
 }
 

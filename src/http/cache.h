@@ -1,5 +1,5 @@
-/* Replies about a service that many ask for: written once for each change, then shared. When thousands wait for a service, its
- * change costs one reply and thousands of sends. */
+/* Replies about a service that many ask for: written once for each change, then shared. When thousands wait for a
+ * service, its change costs one reply and thousands of sends. */
 #ifndef HTTP_CACHE_H
 #define HTTP_CACHE_H
 

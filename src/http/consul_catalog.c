@@ -26,10 +26,9 @@ static void write_tags(struct json *j, struct service *s)
             tags[n++] = d->more->tags[k];
     }
     qsort(tags, n, sizeof(*tags), compare_texts);
-    for (size_t i = 0; i < n; i++) {
+    for (size_t i = 0; i < n; i++)
         if (i == 0 || strcmp(tags[i], tags[i - 1]) != 0)
             json_text(j, NULL, tags[i]);
-    }
     free(tags);
 }
 

@@ -140,8 +140,7 @@ static enum http_outcome submit(struct http_call *call, struct consul_draft *d, 
     call->state = r;
     call->free_state = free;
     d->apart = r->is_apart ? call->server->node : NULL;
-    if (service_name_check(d->service, &e) != 0 ||
-        consul_draft_build(d, call->server, address, &desc, &e) != 0)
+    if (service_name_check(d->service, &e) != 0 || consul_draft_build(d, call->server, address, &desc, &e) != 0)
         return bad(call, &e);
     r->initial = d->initial;
     r->is_catalog = is_catalog;

@@ -3,7 +3,8 @@
 
 #include <stdio.h>
 
-#define RAFT_PORT      8300 /* of Consul's servers, and of their gossip: clients only want to see that there is a leader */
+/* of Consul's servers, and of their gossip: clients only want to see that there is a leader */
+#define RAFT_PORT      8300
 #define SERF_PORT      8301
 #define CONSUL_VERSION "1.10.12" /* whose interface this is */
 

@@ -205,10 +205,9 @@ void consul_meta(struct json *j, const char *key, const struct instance *i, bool
         return;
     }
     json_open(j, key, '{');
-    for (uint16_t k = 0; k < d->n_meta; k++) {
+    for (uint16_t k = 0; k < d->n_meta; k++)
         if (!http_meta_is_ours(d->more->meta[k].key))
             json_text_named(j, d->more->meta[k].key, d->more->meta[k].value);
-    }
     json_close(j, '}');
 }
 

@@ -44,19 +44,17 @@ static void write_meta(struct json *j, const struct meta *m)
 
 static const struct named_port *named_port(const struct description *d, const char *name)
 {
-    for (uint16_t i = 0; i < d->n_ports; i++) {
+    for (uint16_t i = 0; i < d->n_ports; i++)
         if (strcmp(d->more->ports[i].name, name) == 0)
             return &d->more->ports[i];
-    }
     return NULL;
 }
 
 static bool has_tag(const struct description *d, const char *tag)
 {
-    for (uint16_t i = 0; i < d->n_tags; i++) {
+    for (uint16_t i = 0; i < d->n_tags; i++)
         if (strcmp(d->more->tags[i], tag) == 0)
             return true;
-    }
     return false;
 }
 
@@ -199,10 +197,9 @@ static bool has_twins(const struct http_call *call, const json_t *names)
     size_t n = 0;
     for (size_t i = 0; i < json_array_size(names); i++) {
         const struct service *s = readable(call, json_string_value(json_array_get(names, i)));
-        for (size_t k = 0; s != NULL && k < n; k++) {
+        for (size_t k = 0; s != NULL && k < n; k++)
             if (seen[k] == s)
                 return true;
-        }
         if (s != NULL)
             seen[n++] = s;
     }
@@ -245,10 +242,9 @@ static enum http_outcome discover(struct http_call *call, const json_t *request)
     json_text(&j, "version_info", version);
     json_text(&j, "type_url", ENDPOINT_TYPE);
     json_open(&j, "resources", '[');
-    for (size_t i = 0; i < json_array_size(names); i++) {
+    for (size_t i = 0; i < json_array_size(names); i++)
         if (json_is_string(json_array_get(names, i)))
             write_assignment(call, &j, json_string_value(json_array_get(names, i)));
-    }
     json_close(&j, ']');
     json_close(&j, '}');
     return HTTP_REPLIED;

@@ -28,10 +28,9 @@ static bool is_key(const char *key, const char *folded)
 json_t *consul_member(const json_t *object, const char *folded)
 {
     json_t *o = (json_t *)(uintptr_t)object; /* only read; the library takes no constants */
-    for (void *at = json_object_iter(o); at != NULL; at = json_object_iter_next(o, at)) {
+    for (void *at = json_object_iter(o); at != NULL; at = json_object_iter_next(o, at))
         if (is_key(json_object_iter_key(at), folded) && !json_is_null(json_object_iter_value(at)))
             return json_object_iter_value(at);
-    }
     return NULL;
 }
 
@@ -97,10 +96,9 @@ static int refuse_kind(const json_t *json, struct err *e)
                            "Scripts are disabled on this agent: nobody can send a command over the network. Define a "
                            "[script NAME] in its configuration");
     }
-    for (size_t i = 0; i < sizeof(others) / sizeof(others[0]); i++) {
+    for (size_t i = 0; i < sizeof(others) / sizeof(others[0]); i++)
         if (is_set(json, others[i]))
             return err_set(e, ERR_BADARG, "Invalid check: there are HTTP, TCP, GRPC and TTL checks, not %s", others[i]);
-    }
     if ((method != NULL && method[0] != '\0' && strcmp(method, "GET") != 0) || is_set(json, "header") ||
         is_set(json, "body"))
         return err_set(e, ERR_BADARG, "Invalid check: HTTP checks send a plain GET, without Method, Header and Body");
@@ -230,10 +228,9 @@ static struct draft_check *grow_checks(struct consul_draft *d)
 /* Is there a check that says the same, beside the one at `place`? */
 static bool has_twin(const struct consul_draft *d, size_t place, const char *spec)
 {
-    for (size_t i = 0; i < d->n_checks; i++) {
+    for (size_t i = 0; i < d->n_checks; i++)
         if (i != place && strcmp(d->checks[i].spec, spec) == 0)
             return true;
-    }
     return false;
 }
 
@@ -357,10 +354,9 @@ static int take_more(struct consul_draft *d, const struct description *desc)
     d->meta = calloc(desc->n_meta + 1U, sizeof(*d->meta));
     if (d->text.failed || d->meta == NULL)
         return ERR_NOMEM;
-    for (uint16_t i = 0; i < desc->n_meta; i++) {
+    for (uint16_t i = 0; i < desc->n_meta; i++)
         if (!http_meta_is_ours(desc->more->meta[i].key))
             d->meta[d->n_meta++] = desc->more->meta[i];
-    }
     return description_text_read(&d->parts, (char *)d->text.data, &d->in, NULL);
 }
 

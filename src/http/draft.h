@@ -1,5 +1,5 @@
-/* An instance on its way from Consul's JSON, or from one that is registered and is to have other checks, to a description. Private
- * to http/.
+/* An instance on its way from Consul's JSON, or from one that is registered and is to have other checks, to a
+ * description. Private to http/.
  *
  *     consul_draft_read, or consul_draft_take ──► consul_draft_add_check ──► consul_draft_build */
 #ifndef HTTP_DRAFT_H
@@ -19,8 +19,8 @@ struct draft_check {
 
 struct consul_draft {
     const char *service, *service_id, *node; /* as given; node: META_NODE or NULL */
-    const char *apart;                       /* the node of its agent, if that of another node has the same id; or NULL */
-    struct description_input in;             /* its lists are owned */
+    const char *apart;           /* the node of its agent, if that of another node has the same id; or NULL */
+    struct description_input in; /* its lists are owned */
     char port[8], weight[8], priority[8], address[ADDRESS_TEXT_MAX];
     char id[INSTANCE_ID_MAX + 1];
     const char **tags, **specs;
@@ -35,14 +35,14 @@ struct consul_draft {
 
 void consul_draft_fini(struct consul_draft *d);
 
-/* A member of an object by its name in lower case and without '_': Consul takes ServiceID, service_id and serviceid. NULL also if
- * it is null. */
+/* A member of an object by its name in lower case and without '_': Consul takes ServiceID, service_id and serviceid.
+ * NULL also if it is null. */
 json_t *consul_member(const json_t *object, const char *folded);
 /* A text; NULL if there is none. ERR_BADARG if it is something else. */
 int consul_text(const json_t *object, const char *folded, const char **out, struct err *e) MUST_CHECK;
 
-/* A service as agent/service/register has it (`name_key` "name"), or catalog/register ("service"). `json` must outlive the draft.
- * ERR_BADARG with Consul's words where it has some, ERR_NOMEM. Free it in any case. */
+/* A service as agent/service/register has it (`name_key` "name"), or catalog/register ("service"). `json` must outlive
+ * the draft. ERR_BADARG with Consul's words where it has some, ERR_NOMEM. Free it in any case. */
 int consul_draft_read(struct consul_draft *d, const json_t *json, const char *name_key, struct err *e) MUST_CHECK;
 /* One that is registered, whose description must outlive the draft. Each check keeps its CheckID. ERR_NOMEM. */
 int consul_draft_take(struct consul_draft *d, const struct instance *i) MUST_CHECK;

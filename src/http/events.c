@@ -24,8 +24,8 @@
 struct events {
     struct http_stream stream;
     struct http_call *call;
-    uint64_t revision; /* what happened up to it is written */
-    uint64_t guards;   /* likewise, as server->guards counts */
+    uint64_t revision;           /* what happened up to it is written */
+    uint64_t guards;             /* likewise, as server->guards counts */
     struct registry_cursor walk; /* in_snapshot */
     bool in_snapshot, owes_live;
     uint32_t comment_ms;

@@ -33,7 +33,7 @@ enum figure_forward {
 #define FIGURE_FORWARD(name, meaning) FIGURE_FORWARD_##name,
     FORWARD_COUNTER_TABLE(FIGURE_FORWARD)
 #undef FIGURE_FORWARD
-    N_FIGURES_FORWARD
+        N_FIGURES_FORWARD
 };
 
 #define FIGURE_UPSTREAM_TEXT 128 /* bytes of "[2001:db8::53]:53" */

@@ -123,10 +123,9 @@ static bool is_equal(const json_t *value, const char *text)
 /* A member of a list, a key of an object, a part of a text. */
 static bool contains(const json_t *value, const char *text)
 {
-    for (size_t i = 0; i < json_array_size(value); i++) {
+    for (size_t i = 0; i < json_array_size(value); i++)
         if (is_equal(json_array_get(value, i), text))
             return true;
-    }
     return json_object_get(value, text) != NULL ||
            (json_is_string(value) && strstr(json_string_value(value), text) != NULL);
 }

@@ -2,7 +2,8 @@
  *
  *     ServiceName == demo and not ("v1" in ServiceTags or ServiceMeta.version == "2") and Output is not empty
  *
- * It is asked of an element as it was written: of its JSON. `matches` (regular expressions) is not there. Private to http/. */
+ * It is asked of an element as it was written: of its JSON. `matches` (regular expressions) is not there. Private to
+ * http/. */
 #ifndef HTTP_FILTER_H
 #define HTTP_FILTER_H
 

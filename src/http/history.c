@@ -1,4 +1,5 @@
-/* GET /v1/history: what has failed and what is well again, as EVENTS has it (rollcall-protocol(7)), of services that the token may read. */
+/* GET /v1/history: what has failed and what is well again, as EVENTS has it (rollcall-protocol(7)), of services that
+ * the token may read. */
 #include <stdlib.h>
 
 #include "engine/notice_json.h"

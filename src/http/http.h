@@ -6,8 +6,8 @@
  *                                                              └──────── HTTP_WAIT: until call->wait is over
  *                                                                     └─► HTTP_STREAM: head now, more as it comes
  *
- * A handler never blocks. What it has to wait for it returns; then it is run again, with `step` one higher for each answer.
- * Who calls (io/http.h, or a test) owns the loop. Control thread only. */
+ * A handler never blocks. What it has to wait for it returns; then it is run again, with `step` one higher for each
+ * answer. Who calls (io/http.h, or a test) owns the loop. Control thread only. */
 #ifndef HTTP_HTTP_H
 #define HTTP_HTTP_H
 
@@ -45,12 +45,12 @@ struct http_request {
     const char *token;         /* of X-Consul-Token, Authorization: Bearer, or ?token=; NULL: none */
     const char *last_event_id; /* headers as they came; NULL: none */
     const char *if_none_match;
-    const char *peer;          /* the address of who asks, if that is another machine; NULL: this one */
-    const char *host;          /* the name or address by which this server is asked; NULL: none is said, or TLS has proved it */
-    const char *origin;        /* of the page that made a browser ask; NULL: none, or it only reads */
-    bool is_cross_site;        /* a browser says that a page of somebody else made it ask */
-    bool is_browser;           /* which a page cannot hide from other sites */
-    const char *body; /* NUL-terminated; "" */
+    const char *peer; /* the address of who asks, if that is another machine; NULL: this one */
+    const char *host; /* the name or address by which this server is asked; NULL: none is said, or TLS has proved it */
+    const char *origin; /* of the page that made a browser ask; NULL: none, or it only reads */
+    bool is_cross_site; /* a browser says that a page of somebody else made it ask */
+    bool is_browser;    /* which a page cannot hide from other sites */
+    const char *body;   /* NUL-terminated; "" */
     size_t body_len;
 };
 
@@ -73,7 +73,7 @@ struct http_reply {
     struct buf body;
     const char *fixed; /* if not NULL the body is this constant, of fixed_len bytes */
     size_t fixed_len;
-    void *sent;        /* of who sends it, made once for all that share it */
+    void *sent; /* of who sends it, made once for all that share it */
     void (*free_sent)(void *sent);
     size_t *held; /* of who sends it: bytes of all bodies that are there; NULL: not counted */
 };
@@ -156,7 +156,7 @@ struct http_server {
     uint64_t catalog_revision, end_revision; /* of the last change of TOPIC_CATALOG; of the last end of a service */
     struct http_guards guards;
     const struct notices *notices; /* for /v1/history */
-    struct answer_reader *reader; /* of this thread, for questions that are asked over HTTP; NULL: there is none */
+    struct answer_reader *reader;  /* of this thread, for questions that are asked over HTTP; NULL: there is none */
     struct http_app app;
 };
 
@@ -169,7 +169,7 @@ struct http_call {
     struct http_server *server;
     const struct http_request *request;
     const struct http_route *route;
-    const struct http_token *token; /* whose rights hold; NULL: all rights */
+    const struct http_token *token;  /* whose rights hold; NULL: all rights */
     const char *args[HTTP_ARGS_MAX]; /* what stands for :name in the path */
     struct http_reply *reply;        /* HTTP_REPLIED, HTTP_STREAM: a reference. NULL: out of memory */
     struct http_stream *stream;      /* HTTP_STREAM: owned */
@@ -203,14 +203,16 @@ struct http_route {
     const char *help;  /* one line */
 };
 
-/* Every table of routes; a path that fits a pattern without arguments fits no other. Each ends with a NULL pattern. The last is NULL. */
+/* Every table of routes; a path that fits a pattern without arguments fits no other. Each ends with a NULL pattern. The
+ * last is NULL. */
 extern const struct http_route *const http_routes[];
 
 /* Finds the route and looks at the token. True: http_call_run is next. False: call->reply says why not. */
 bool http_call_begin(struct http_call *call, struct http_server *server, struct http_request *request) MUST_CHECK;
 /* One run of the handler. `answer`: to its event, or NULL. */
 enum http_outcome http_call_run(struct http_call *call, const struct effect *answer, bool is_over);
-/* The server has other tokens now. False: the token lost its right, and call->reply says so, unless there is a stream. */
+/* The server has other tokens now. False: the token lost its right, and call->reply says so, unless there is a
+ * stream. */
 bool http_call_renew(struct http_call *call) MUST_CHECK;
 void http_call_fini(struct http_call *call);
 void http_event_release(struct event *ev); /* what the event of HTTP_EVENT holds */
@@ -225,8 +227,8 @@ bool http_reply_begin(struct http_call *call, uint16_t status, const char *type)
 bool http_may(const struct http_call *call, enum http_right right, const char *service);
 /* The value of a query parameter; "" if it has none, NULL if it is not there. */
 const char *http_param(const struct http_call *call, const char *name);
-/* A blocking query: true if the handler must return HTTP_WAIT now, because nothing has changed since ?index. `revision`: the
- * last change of what is asked for. A bad index or wait was refused before the first run. */
+/* A blocking query: true if the handler must return HTTP_WAIT now, because nothing has changed since ?index.
+ * `revision`: the last change of what is asked for. A bad index or wait was refused before the first run. */
 bool http_must_wait(struct http_call *call, enum http_topic topic, const char *service, uint64_t revision);
 /* Prepares call->wait; false: the wait is over. For handlers that know by themselves that nothing has changed. */
 bool http_may_wait(struct http_call *call, enum http_topic topic, const char *service);

@@ -3,8 +3,8 @@
  *
  *     by_text ──► newest "ext" ◄──► "ext" ◄──► "ext" ◄── by_instance
  *
- * Thousands may have the same text, as all services of one node have: so only the newest of them is found by it, and the others hang
- * on that one.
+ * Thousands may have the same text, as all services of one node have: so only the newest of them is found by it, and
+ * the others hang on that one.
  *
  * What can go wrong: no memory for an entry. Then the next look-up walks the registry and makes them all anew. */
 #include "http/ids.h"
@@ -44,10 +44,9 @@ struct http_ids {
 
 const char *http_meta(const struct description *d, const char *key)
 {
-    for (uint16_t i = 0; i < d->n_meta; i++) {
+    for (uint16_t i = 0; i < d->n_meta; i++)
         if (strcmp(d->more->meta[i].key, key) == 0)
             return d->more->meta[i].value;
-    }
     return NULL;
 }
 
@@ -174,10 +173,9 @@ static void clear(struct http_ids *ids)
 static void fill(struct http_ids *ids)
 {
     ids->is_partial = false;
-    for (struct service *s = registry_each(ids->registry, NULL); s != NULL; s = registry_each(ids->registry, s)) {
+    for (struct service *s = registry_each(ids->registry, NULL); s != NULL; s = registry_each(ids->registry, s))
         for (struct list *at = s->ordered.next; at != &s->ordered; at = at->next)
             add(ids, CONTAINER_OF(at, struct instance, link));
-    }
 }
 
 int http_ids_new(struct registry *registry, uint64_t key, struct http_ids **out)
@@ -243,10 +241,9 @@ static struct entry *find(struct http_ids *ids, uint8_t kind, const char *text)
 {
     struct entry *best = NULL;
     for (struct entry *e = first(ids, kind, text); e != NULL && (best == NULL || distance(best->instance) > 0);
-         e = next_entry(e)) {
+         e = next_entry(e))
         if (is_there(e) && (best == NULL || distance(e->instance) < distance(best->instance)))
             best = e;
-    }
     return best;
 }
 
@@ -359,12 +356,11 @@ static bool is_alnum(char c)
 static void make_label(const char *text, char out[INSTANCE_ID_MAX + 1])
 {
     size_t len = 0;
-    for (const char *at = text; *at != '\0' && len < INSTANCE_ID_MAX - ID_HASH_LEN - 1; at++) {
+    for (const char *at = text; *at != '\0' && len < INSTANCE_ID_MAX - ID_HASH_LEN - 1; at++)
         if (is_alnum(*at))
             out[len++] = *at;
         else if (len > 0 && out[len - 1] != '-')
             out[len++] = '-';
-    }
     while (len > 0 && out[len - 1] == '-')
         len--;
     snprintf(out + len, INSTANCE_ID_MAX + 1 - len, "%s%012" PRIx64, len > 0 ? "-" : "", stable_hash(text) >> 16);

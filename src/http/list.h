@@ -1,5 +1,6 @@
-/* Long lists, written by and by: a registry of a million instances must not keep the control thread from its other work. The
- * elements of a list may be of different moments; each was there at its beginning, or came since. Private to http/. */
+/* Long lists, written by and by: a registry of a million instances must not keep the control thread from its other
+ * work. The elements of a list may be of different moments; each was there at its beginning, or came since. Private to
+ * http/. */
 #ifndef HTTP_LIST_H
 #define HTTP_LIST_H
 
@@ -15,8 +16,8 @@ struct http_list_kind {
     void (*last)(struct json *j);                          /* behind them; likewise */
 };
 
-/* The head is in call->reply already. Returns HTTP_STREAM, or HTTP_REPLIED without memory. Services that the token may not read are
- * left out. */
+/* The head is in call->reply already. Returns HTTP_STREAM, or HTTP_REPLIED without memory. Services that the token may
+ * not read are left out. */
 enum http_outcome http_list(struct http_call *call, const struct http_list_kind *kind);
 
 #endif

@@ -11,10 +11,9 @@ static void methods(unsigned methods, struct buf *out)
         unsigned method;
         const char *name;
     } names[] = {{HTTP_GET, "GET"}, {HTTP_PUT, "PUT"}, {HTTP_POST, "POST"}, {HTTP_DELETE, "DELETE"}};
-    for (size_t i = 0; i < sizeof(names) / sizeof(names[0]); i++) {
+    for (size_t i = 0; i < sizeof(names) / sizeof(names[0]); i++)
         if ((methods & names[i].method) != 0)
             buf_printf(out, " Cm %s", names[i].name);
-    }
 }
 
 static void parameters(const struct http_route *r, struct buf *out)

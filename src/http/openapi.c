@@ -84,10 +84,9 @@ static void operation(struct json *j, const char *method, const struct http_rout
 static bool is_first(const struct http_route *row)
 {
     for (const struct http_route *const *table = http_routes; *table != NULL; table++) {
-        for (const struct http_route *r = *table; r->pattern != NULL; r++) {
+        for (const struct http_route *r = *table; r->pattern != NULL; r++)
             if (strcmp(r->pattern, row->pattern) == 0)
                 return r == row;
-        }
     }
     return true;
 }
@@ -103,10 +102,9 @@ static void path(struct json *j, const struct http_route *row)
     json_open(j, text, '{');
     for (const struct http_route *const *table = http_routes; *table != NULL; table++) {
         for (const struct http_route *r = *table; r->pattern != NULL; r++) {
-            for (size_t i = 0; strcmp(r->pattern, row->pattern) == 0 && i < sizeof(methods) / sizeof(methods[0]); i++) {
+            for (size_t i = 0; strcmp(r->pattern, row->pattern) == 0 && i < sizeof(methods) / sizeof(methods[0]); i++)
                 if ((r->methods & methods[i].method) != 0)
                     operation(j, methods[i].name, r);
-            }
         }
     }
     json_close(j, '}');
@@ -144,10 +142,9 @@ static enum http_outcome openapi(struct http_call *call)
     head(&j, call->server->version);
     json_open(&j, "paths", '{');
     for (const struct http_route *const *table = http_routes; *table != NULL; table++) {
-        for (const struct http_route *r = *table; r->pattern != NULL; r++) {
+        for (const struct http_route *r = *table; r->pattern != NULL; r++)
             if (is_first(r))
                 path(&j, r);
-        }
     }
     json_close(&j, '}');
     json_close(&j, '}');

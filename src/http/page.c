@@ -14,10 +14,9 @@ static const char *type_of(const char *name)
                                            {".js", "text/javascript; charset=utf-8"},
                                            {".svg", "image/svg+xml"}};
     const char *end = strrchr(name, '.');
-    for (size_t i = 0; i < sizeof(types) / sizeof(types[0]); i++) {
+    for (size_t i = 0; i < sizeof(types) / sizeof(types[0]); i++)
         if (strcmp(types[i][0], end) == 0)
             return types[i][1];
-    }
     return "application/octet-stream";
 }
 
@@ -46,10 +45,9 @@ static enum http_outcome page(struct http_call *call)
 
 static enum http_outcome file(struct http_call *call)
 {
-    for (const struct page_file *f = page_files; f->name != NULL; f++) {
+    for (const struct page_file *f = page_files; f->name != NULL; f++)
         if (strcmp(f->name, call->args[0]) == 0)
             return send_file(call, f);
-    }
     return http_fail(call, 404, "there is no such file");
 }
 

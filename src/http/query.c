@@ -5,8 +5,8 @@
  *      ├──► not built yet: the next turn builds it, and the question is asked again
  *      └──► other clusters are asked, which this thread cannot do: what this server has itself is told, and that they are
  *
- * What can go wrong: a name or a type that is none, or a name that only another cluster can answer. That no answer can be
- * built for lack of memory shows as SERVFAIL, as it would in DNS. */
+ * What can go wrong: a name or a type that is none, or a name that only another cluster can answer. That no answer can
+ * be built for lack of memory shows as SERVFAIL, as it would in DNS. */
 #include "http/own.h"
 
 #include <stdio.h>
@@ -98,10 +98,9 @@ static void say_left_out(struct json *j, const struct instance *i)
 {
     const char *output = NULL;
     char text[CHECK_OUTPUT_MAX + 128];
-    for (uint16_t k = 0; k < instance_n_checks(i) && output == NULL; k++) {
+    for (uint16_t k = 0; k < instance_n_checks(i) && output == NULL; k++)
         if (i->checks->states[k].status == CHECK_CRITICAL)
             output = i->checks->states[k].output;
-    }
     snprintf(text, sizeof(text), "%s is left out: it is %s%s%s.", i->desc->id, instance_state_name(i->state),
              output != NULL ? ", and its check said: " : "", output != NULL ? output : "");
     json_text(j, NULL, text);

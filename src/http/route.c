@@ -101,10 +101,9 @@ static enum http_outcome empty_reply(struct http_call *call)
 const char *http_param(const struct http_call *call, const char *name)
 {
     const struct http_target *t = &call->request->target;
-    for (size_t i = 0; i < t->n_params; i++) {
+    for (size_t i = 0; i < t->n_params; i++)
         if (strcmp(t->params[i].name, name) == 0)
             return t->params[i].value;
-    }
     return NULL;
 }
 
@@ -217,7 +216,8 @@ static void refuse_method(struct http_call *call, unsigned methods)
         http_reply_header(call->reply, "Allow", "%s", allow);
 }
 
-/* Consul's words. A key of its store that nobody has is empty there: scripts take what `curl -s` prints for the value. */
+/* Consul's words. A key of its store that nobody has is empty there: scripts take what `curl -s` prints for the
+ * value. */
 static void refuse_path(struct http_call *call)
 {
     const char *path = call->request->target.path;

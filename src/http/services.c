@@ -26,10 +26,9 @@ static uint64_t until_ms(uint64_t now_ms, uint64_t then_ms)
 void own_states(struct json *j, const struct service *s)
 {
     json_open(j, "states", '{');
-    for (enum instance_state state = STATE_STARTING; s != NULL && state <= STATE_LOST; state++) {
+    for (enum instance_state state = STATE_STARTING; s != NULL && state <= STATE_LOST; state++)
         if (s->by_state[state] > 0)
             json_uint(j, instance_state_name(state), s->by_state[state]);
-    }
     json_close(j, '}');
 }
 

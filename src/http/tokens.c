@@ -85,10 +85,9 @@ static int set_secret(const struct place *p, const struct http_tokens *all, stru
         return refuse(p, "a token has 8 to 255 characters; `uuidgen` makes good ones. '-' is for requests without one",
                       NULL);
     memcpy(t->secret, word, len);
-    for (size_t i = 0; i + 1 < all->n; i++) {
+    for (size_t i = 0; i + 1 < all->n; i++)
         if (strcmp(all->list[i].secret, t->secret) == 0)
             return refuse(p, "this token is there already, of", all->list[i].name);
-    }
     return 0;
 }
 
@@ -184,10 +183,9 @@ const struct http_token *http_tokens_find(const struct http_tokens *t, const cha
 {
     const struct http_token *found = NULL;
     size_t len = token != NULL ? strlen(token) : 0;
-    for (size_t i = 0; i < t->n; i++) {
+    for (size_t i = 0; i < t->n; i++)
         if (is_same(t->list[i].secret, token != NULL ? token : "", len))
             found = &t->list[i];
-    }
     return found;
 }
 

@@ -1,5 +1,5 @@
-/* Who waits for a change: blocking queries and streams. While nothing changes they cost nothing; a change of one service wakes
- * nobody who waits for another.
+/* Who waits for a change: blocking queries and streams. While nothing changes they cost nothing; a change of one
+ * service wakes nobody who waits for another.
  *
  *     http_waiters_add ──► http_waiters_changed ──► http_waiters_next, one by one, when there is time
  *                      └─► its time is over    ──┘
@@ -21,7 +21,7 @@ struct http_waiter {
 };
 
 struct http_waiters {
-    struct map groups;  /* a group for each service that somebody waits for */
+    struct map groups; /* a group for each service that somebody waits for */
     struct list catalog, all, woken;
     struct wheel wheel;
     uint64_t key;

@@ -29,10 +29,9 @@ static int write_text(struct buf *text)
 
 static const struct part *begun(const char *line)
 {
-    for (size_t i = 0; i < sizeof(parts) / sizeof(parts[0]); i++) {
+    for (size_t i = 0; i < sizeof(parts) / sizeof(parts[0]); i++)
         if (strncmp(line, parts[i].begin, strlen(parts[i].begin)) == 0)
             return &parts[i];
-    }
     return NULL;
 }
 

@@ -18,9 +18,8 @@ static _Noreturn void wait_for(pid_t child, int fd)
     while ((n = read(fd, &byte, 1)) < 0 && errno == EINTR) {
         /* again */
     }
-    if (n <= 0 && waitpid(child, &status, 0) == child) {
+    if (n <= 0 && waitpid(child, &status, 0) == child)
         _exit(WIFEXITED(status) ? WEXITSTATUS(status) : EXIT_FAILURE);
-    }
     _exit(EXIT_SUCCESS);
 }
 
@@ -28,9 +27,8 @@ int background_begin(int *fd, struct err *e)
 {
     int ends[2];
     pid_t child = pipe2(ends, O_CLOEXEC) == 0 ? fork() : -1;
-    if (child < 0) {
+    if (child < 0)
         return err_set(e, ERR_IO, "cannot go into the background: %s", strerror(errno));
-    }
     if (child > 0) {
         close(ends[1]);
         wait_for(child, ends[0]);

@@ -1,21 +1,22 @@
 /* The protocol's server side: who may come in, where each connection sits, and what happens at the end of a turn.
  *
- * A connection has a seat; a request carries seat, generation and sequence to the core and back, so that a reply finds its
- * connection in O(1) and one for a connection that is gone finds nobody:
+ * A connection has a seat; a request carries seat, generation and sequence to the core and back, so that a reply finds
+ * its connection in O(1) and one for a connection that is gone finds nobody:
  *
  *     63  62        43 42          24 23        0
  *     [0][ seat: 20 ][generation: 19][sequence: 24]      never 0: generations begin at 1. Bit 63: REQUEST_HTTP
  *
- * The end of a turn: the core has given its replies; each connection with something to do is flushed once. What a flush makes
- * possible (requests that waited, more of a snapshot) is done in another turn, which a zero timer brings about, because the
- * core's turn of this one is over.
+ * The end of a turn: the core has given its replies; each connection with something to do is flushed once. What a flush
+ * makes possible (requests that waited, more of a snapshot) is done in another turn, which a zero timer brings about,
+ * because the core's turn of this one is over.
  *
- * Nobody may keep the others waiting: the requests of a turn have RUN_MS, and of writes, most of whose work is done after
- * them, the core takes so many only. What is left over then queues in `resuming`, which is worked off from its front before
- * new bytes are looked at, so each connection has its turn.
+ * Nobody may keep the others waiting: the requests of a turn have RUN_MS, and of writes, most of whose work is done
+ * after them, the core takes so many only. What is left over then queues in `resuming`, which is worked off from its
+ * front before new bytes are looked at, so each connection has its turn.
  *
- * What can go wrong: too many clients, or no more descriptors. Both are told so and closed, which needs a spare descriptor. Who has
- * not given the password makes room for the next one, as idle connections of DNS do: anybody could take all places otherwise. */
+ * What can go wrong: too many clients, or no more descriptors. Both are told so and closed, which needs a spare
+ * descriptor. Who has not given the password makes room for the next one, as idle connections of DNS do: anybody could
+ * take all places otherwise. */
 #include "config.h" /* _GNU_SOURCE */
 
 #include "io/control.h"
@@ -31,10 +32,10 @@
 #include "io/control_private.h"
 #include "io/tune.h"
 
-#define SEATS_MIN 16
-#define NO_SEAT UINT32_MAX
-#define RUN_MS 10 /* requests of a turn: what else is due, such as the end of leases, waits for no longer */
-#define SEQ_MASK ((1ULL << REPLY_SEQ_BITS) - 1)
+#define SEATS_MIN       16
+#define NO_SEAT         UINT32_MAX
+#define RUN_MS          10 /* requests of a turn: what else is due, such as the end of leases, waits for no longer */
+#define SEQ_MASK        ((1ULL << REPLY_SEQ_BITS) - 1)
 #define GENERATION_MASK ((1ULL << GENERATION_BITS) - 1)
 
 /* ── figures ── */
@@ -248,7 +249,8 @@ void control_reply(void *control, const struct effect *reply)
         conn_reply(conn, (uint32_t)(request & SEQ_MASK), reply);
 }
 
-void control_answer(struct control *c, uint64_t request, void (*write)(struct resp_writer *w, const void *arg), const void *arg)
+void control_answer(struct control *c, uint64_t request, void (*write)(struct resp_writer *w, const void *arg),
+                    const void *arg)
 {
     struct conn *conn = find_conn(c, request);
 
@@ -331,10 +333,9 @@ void control_free(struct control *c)
 {
     if (c == NULL)
         return;
-    for (uint32_t i = 0; i < c->n_seats; i++) {
+    for (uint32_t i = 0; i < c->n_seats; i++)
         if (c->seats[i].conn != NULL)
             leave_seat(c->seats[i].conn);
-    }
     ev_timer_stop(c->loop, &c->again);
     ev_timer_stop(c->loop, &c->linger);
     listeners_fini(&c->listeners);
@@ -358,19 +359,17 @@ void control_pause(struct control *c, bool is_paused)
 {
     c->is_paused = is_paused;
     listeners_pause(&c->listeners, is_paused);
-    for (uint32_t i = 0; !is_paused && i < c->n_seats; i++) {
+    for (uint32_t i = 0; !is_paused && i < c->n_seats; i++)
         if (c->seats[i].conn != NULL)
             conn_touch(c->seats[i].conn); /* the end of the turn finds what waited */
-    }
     control_again(c);
 }
 
 void control_finish(struct control *c)
 {
-    for (uint32_t i = 0; i < c->n_seats; i++) {
+    for (uint32_t i = 0; i < c->n_seats; i++)
         if (c->seats[i].conn != NULL)
             conn_finish(c->seats[i].conn);
-    }
     control_again(c);
 }
 

@@ -32,14 +32,14 @@ struct control_limits {
 struct control_options { /* all pointers are borrowed for the control's life */
     struct ev_loop *loop;
     struct core *core;
-    const struct core_time *time;           /* of the turn, kept current by the owner */
+    const struct core_time *time; /* of the turn, kept current by the owner */
     const struct registry_options *registry;
     const char *version;
-    const char *password;                   /* NULL: none */
-    const struct command_info *info;        /* at most CONTROL_INFO_MAX - 1; "clients" is added after the first, "registry" at the
-                                               end; copied */
+    const char *password; /* NULL: none */
+    /* at most CONTROL_INFO_MAX - 1; "clients" is added after the first, "registry" at the end; copied */
+    const struct command_info *info;
     size_t n_info;
-    const struct command_cluster *cluster;  /* NULL: this server is alone; else it begins as one that is starting */
+    const struct command_cluster *cluster; /* NULL: this server is alone; else it begins as one that is starting */
     const struct command_notifiers *notifiers;
     const struct notices *notices;
     struct notify *notify;
@@ -68,7 +68,8 @@ void control_finish(struct control *c);
 void control_reply(void *control, const struct effect *reply);
 void control_changed(void *control);
 /* The reply to a request that somebody else was given, as command_notifiers.test: writes it by `write`. */
-void control_answer(struct control *c, uint64_t request, void (*write)(struct resp_writer *w, const void *arg), const void *arg);
+void control_answer(struct control *c, uint64_t request, void (*write)(struct resp_writer *w, const void *arg),
+                    const void *arg);
 /* After core_turn. */
 void control_flush(struct control *c);
 

@@ -28,11 +28,11 @@
 #include "io/acl.h"
 #include "io/control_private.h"
 
-#define AUTH_QUIET_MS 1000  /* between lines of the log about wrong passwords */
-#define UNKNOWN_MAX 4096    /* bytes of a request from whom wants a password: any AUTH, or HELLO */
-#define LOOK_EVERY 32       /* requests between looks at the clock, but after each that may be long */
-#define ERROR_ROOM 1024     /* for the error that says that a reply did not fit */
-#define WRITE_REPLY_MAX 320 /* bytes of the reply to a write */
+#define AUTH_QUIET_MS   1000 /* between lines of the log about wrong passwords */
+#define UNKNOWN_MAX     4096 /* bytes of a request from whom wants a password: any AUTH, or HELLO */
+#define LOOK_EVERY      32   /* requests between looks at the clock, but after each that may be long */
+#define ERROR_ROOM      1024 /* for the error that says that a reply did not fit */
+#define WRITE_REPLY_MAX 320  /* bytes of the reply to a write */
 
 static void on_ready(struct ev_loop *loop, ev_io *io, int events);
 
@@ -42,7 +42,8 @@ static void note_address(struct command_client *client, int fd)
     struct sockaddr_storage peer = {0};
     socklen_t len = sizeof(peer);
 
-    if (getpeername(fd, (struct sockaddr *)&peer, &len) != 0 || (peer.ss_family != AF_INET && peer.ss_family != AF_INET6))
+    if (getpeername(fd, (struct sockaddr *)&peer, &len) != 0 ||
+        (peer.ss_family != AF_INET && peer.ss_family != AF_INET6))
         return;
     struct cookie_client from = acl_client(&peer, NULL);
     memcpy(client->address, from.address, from.len);
@@ -103,7 +104,8 @@ const char *conn_peer(const struct conn *c, char out[CONN_PEER_MAX])
     char host[48], port[8];
 
     if (getpeername(c->io.fd, (struct sockaddr *)&addr, &len) != 0 || addr.ss_family == AF_UNIX ||
-        getnameinfo((struct sockaddr *)&addr, len, host, sizeof(host), port, sizeof(port), NI_NUMERICHOST | NI_NUMERICSERV) != 0)
+        getnameinfo((struct sockaddr *)&addr, len, host, sizeof(host), port, sizeof(port),
+                    NI_NUMERICHOST | NI_NUMERICSERV) != 0)
         return strcpy(out, "unix");
     (void)snprintf(out, CONN_PEER_MAX, addr.ss_family == AF_INET6 ? "[%s]:%s" : "%s:%s", host, port);
     return out;

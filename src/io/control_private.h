@@ -14,39 +14,40 @@
 #include "io/control.h"
 #include "io/listeners.h"
 
-#define CONTROL_READ_MAX 65536   /* bytes read from a connection per turn */
+#define CONTROL_READ_MAX    65536 /* bytes read from a connection per turn */
 #define CONTROL_OUTPUT_SOFT 65536 /* with more than this waiting no further request of the connection is run */
-#define CONTROL_RENEWALS 32       /* that follow one another are run together */
-#define CONTROL_LINGER_MS 1000   /* how long a closed connection may still send: its last reply must not be lost by a reset */
+#define CONTROL_RENEWALS    32    /* that follow one another are run together */
+/* how long a closed connection may still send: its last reply must not be lost by a reset */
+#define CONTROL_LINGER_MS 1000
 
 /* A request for the cluster's state, whose turn has come: is that known here? */
 enum conn_sync { SYNC_NONE, SYNC_ASKED, SYNC_DONE, SYNC_FAILED };
 
 struct conn {
     struct control *control;
-    ev_io io;                /* its fd; stopped while nothing is wanted */
+    ev_io io; /* its fd; stopped while nothing is wanted */
     uint32_t seat;
-    struct list touched;     /* in control->touched: to flush at the end of the turn */
-    struct list resuming;    /* in control->resuming: to go on at the next turn */
-    struct list watching;    /* in control->watching while client.watch is set */
-    struct list closing;     /* in control->lingering */
-    struct list unknown;     /* in control->unknown until it has given the password */
+    struct list touched;  /* in control->touched: to flush at the end of the turn */
+    struct list resuming; /* in control->resuming: to go on at the next turn */
+    struct list watching; /* in control->watching while client.watch is set */
+    struct list closing;  /* in control->lingering */
+    struct list unknown;  /* in control->unknown until it has given the password */
     struct resp_progress progress;
-    struct buf in;           /* bytes of requests not yet run */
-    struct buf out;          /* replies and frames; the first `sent` bytes are gone */
+    struct buf in;  /* bytes of requests not yet run */
+    struct buf out; /* replies and frames; the first `sent` bytes are gone */
     size_t sent;
     struct reply_fifo owed;
     uint32_t n_passed; /* owed to another node, in any order; `owed` is empty then */
     struct command_client client;
     uint64_t linger_until_ms;
-    uint32_t auth_failures;  /* of client, as last counted */
-    uint8_t sync;            /* enum conn_sync */
-    bool is_waiting;         /* has requests that have to wait: for replies owed, room in the output, or another turn */
-    bool waits_for_replies;  /* all of those owed, because the next request reads */
-    bool is_eof;             /* the peer has sent all it will */
-    bool is_ending;          /* no more requests; closes when everything is sent */
-    bool has_frames;         /* the list, or the watch, has something to write */
-    bool is_streaming;       /* it has either */
+    uint32_t auth_failures; /* of client, as last counted */
+    uint8_t sync;           /* enum conn_sync */
+    bool is_waiting;        /* has requests that have to wait: for replies owed, room in the output, or another turn */
+    bool waits_for_replies; /* all of those owed, because the next request reads */
+    bool is_eof;            /* the peer has sent all it will */
+    bool is_ending;         /* no more requests; closes when everything is sent */
+    bool has_frames;        /* the list, or the watch, has something to write */
+    bool is_streaming;      /* it has either */
 };
 
 struct seat {
@@ -64,31 +65,31 @@ struct control {
     struct control_counts counts;
     struct seat *seats; /* owned, `n_seats` */
     uint32_t n_seats, free_seat, n_conns, n_watching, n_streaming;
-    uint64_t last_client; /* number of the newest connection */
+    uint64_t last_client;         /* number of the newest connection */
     uint64_t auth_quiet_until_ms; /* mono: until then the log has heard enough of wrong passwords */
     struct list touched, resuming, watching, lingering, unknown;
     struct listeners listeners;
-    ev_timer again;     /* zero: one more turn */
+    ev_timer again; /* zero: one more turn */
     ev_timer linger;
-    bool has_run;       /* a request in this turn */
-    bool is_over;       /* this turn has no time for more requests */
+    bool has_run; /* a request in this turn */
+    bool is_over; /* this turn has no time for more requests */
     bool is_paused;
-    struct resp_request request; /* scratch */
-    struct buf aside;            /* scratch: a reply that has to wait */
+    struct resp_request request;             /* scratch */
+    struct buf aside;                        /* scratch: a reply that has to wait */
     struct event renewals[CONTROL_RENEWALS]; /* of the connection whose requests are being run; names in its bytes */
     size_t n_renewals;
     char read_buffer[CONTROL_READ_MAX];
 };
 
-#define SEAT_BITS 20
+#define SEAT_BITS       20
 #define GENERATION_BITS 19
 
 /* control.c */
 /* Has this turn no time for more requests? It has for one. Looks at the clock. */
 bool control_is_over(struct control *c);
-void control_again(struct control *c); /* sees to another turn */
+void control_again(struct control *c);  /* sees to another turn */
 void control_linger(struct control *c); /* arms the end of lingering */
-void control_release(struct conn *c);  /* frees the seat and the connection; the session's end is an event */
+void control_release(struct conn *c);   /* frees the seat and the connection; the session's end is an event */
 
 /* control_conn.c */
 struct conn *conn_new(struct control *control, int fd, uint32_t seat);

@@ -1,12 +1,12 @@
 /* libcurl on libev.
  *
- * The happy path: curl_multi_add_handle asks for a timer of 0 ms; the timer starts the transfer, curl names the sockets it
- * wants watched, each event is handed to curl_multi_socket_action, and after each such step the finished transfers are
- * taken out and reported.
+ * The happy path: curl_multi_add_handle asks for a timer of 0 ms; the timer starts the transfer, curl names the sockets
+ * it wants watched, each event is handed to curl_multi_socket_action, and after each such step the finished transfers
+ * are taken out and reported.
  *
- * What can go wrong: curl forbids to call it from its own callbacks, so these only start and stop watchers, and a timeout of
- * 0 is a timer, too. No memory for a watcher: the callback says so and curl fails the transfers. A transfer that ends
- * starts another from `done`: that is outside of curl's callbacks and allowed. */
+ * What can go wrong: curl forbids to call it from its own callbacks, so these only start and stop watchers, and a
+ * timeout of 0 is a timer, too. No memory for a watcher: the callback says so and curl fails the transfers. A transfer
+ * that ends starts another from `done`: that is outside of curl's callbacks and allowed. */
 #include "io/curl_loop.h"
 
 #include <stdbool.h>

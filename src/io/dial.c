@@ -7,8 +7,8 @@
  *
  * What can go wrong: an address that does not answer has its share of the time, then comes the next. A resolver that
  * hangs is not waited for: thread and loop share the lookup, and who is done with it last frees it. So at most as many
- * threads hang as were started within the resolver's own patience, some 10 s; callers pause between attempts, or count them
- * (lookups.h). */
+ * threads hang as were started within the resolver's own patience, some 10 s; callers pause between attempts, or count
+ * them (lookups.h). */
 #include "config.h" /* _GNU_SOURCE */
 #include "io/dial.h"
 

@@ -23,9 +23,8 @@ static bool folder_of(const char *path, char out[PATH_MAX])
 {
     const char *slash = strrchr(path, '/');
     size_t len = slash != NULL ? (size_t)(slash - path) : 0;
-    if (len == 0 || len >= PATH_MAX) {
+    if (len == 0 || len >= PATH_MAX)
         return false;
-    }
     memcpy(out, path, len);
     out[len] = '\0';
     return true;
@@ -34,26 +33,22 @@ static bool folder_of(const char *path, char out[PATH_MAX])
 bool folder_make(const char *path, const char *user)
 {
     char folder[PATH_MAX];
-    if (!folder_of(path, folder) || mkdir(folder, FOLDER_MODE) != 0) {
+    if (!folder_of(path, folder) || mkdir(folder, FOLDER_MODE) != 0)
         return false;
-    }
     const struct passwd *pw = user != NULL ? getpwnam(user) : NULL;
     int fd = open(folder, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
     bool is_ready = fd >= 0 && fchmod(fd, FOLDER_MODE) == 0 && /* whatever the umask left of it */
                     (pw == NULL || geteuid() != 0 || fchown(fd, pw->pw_uid, pw->pw_gid) == 0);
-    if (fd >= 0) {
+    if (fd >= 0)
         close(fd);
-    }
-    if (!is_ready) {
+    if (!is_ready)
         (void)rmdir(folder);
-    }
     return is_ready;
 }
 
 void folder_remove(const char *path)
 {
     char folder[PATH_MAX];
-    if (folder_of(path, folder)) {
+    if (folder_of(path, folder))
         (void)rmdir(folder);
-    }
 }

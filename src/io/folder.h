@@ -1,5 +1,5 @@
-/* The folder of a Unix socket, such as /run/rollcall: gone after each boot, and nobody's business but the server's. And that of
- * the store. */
+/* The folder of a Unix socket, such as /run/rollcall: gone after each boot, and nobody's business but the server's. And
+ * that of the store. */
 #ifndef IO_FOLDER_H
 #define IO_FOLDER_H
 

@@ -72,9 +72,8 @@ struct forwarder {
 static void settle(struct forwarder *f)
 {
     uint64_t next_ms = forward_next_ms(f->step);
-    if (next_ms == f->armed_ms) {
+    if (next_ms == f->armed_ms)
         return;
-    }
     f->armed_ms = next_ms;
     ev_timer_stop(f->loop, &f->timer);
     if (next_ms != UINT64_MAX) {
@@ -118,19 +117,17 @@ static void on_datagram(struct ev_loop *loop, struct ev_io *io, int events)
     struct path *p = CONTAINER_OF(io, struct path, io);
     struct forwarder *f = p->forwarder;
     uint32_t path = (uint32_t)(p - f->paths), serial = p->serial;
-    if ((events & EV_ERROR) != 0) {
+    if ((events & EV_ERROR) != 0)
         forward_lost(f->step, path, clock_mono_ms());
-    }
     for (int i = 0; i < RECEIVE_TURN && p->serial == serial;
          i++) { /* an answer may end the path, or begin another one */
         ssize_t n = recv(io->fd, f->packet, sizeof(f->packet), MSG_DONTWAIT);
-        if (n >= 0) {
+        if (n >= 0)
             forward_receive(f->step, path, f->packet, (size_t)n, clock_mono_ms());
-        } else if (errno == EAGAIN) {
+        else if (errno == EAGAIN)
             break;
-        } else if (errno != EINTR) {
+        else if (errno != EINTR)
             forward_lost(f->step, path, clock_mono_ms());
-        }
     }
     settle(f);
 }
@@ -140,9 +137,8 @@ static bool stream_write(struct path *p)
 {
     struct stream *s = p->stream;
     ssize_t n = send(p->io.fd, s->out + s->out_at, (size_t)(s->out_len - s->out_at), MSG_NOSIGNAL | MSG_DONTWAIT);
-    if (n < 0) {
+    if (n < 0)
         return errno == EAGAIN || errno == EINTR;
-    }
     s->out_at = (uint16_t)(s->out_at + n);
     if (s->out_at == s->out_len) {
         ev_io_stop(p->forwarder->loop, &p->io);
@@ -159,9 +155,8 @@ static bool stream_read(struct path *p, size_t *len)
     size_t want = s->in_at < 2 ? 2 : 2 + (size_t)wire_get16(s->head);
     uint8_t *to = s->in_at < 2 ? s->head + s->in_at : s->in + s->in_at - 2;
     ssize_t n = recv(p->io.fd, to, want - s->in_at, MSG_DONTWAIT);
-    if (n <= 0) {
+    if (n <= 0)
         return n < 0 && (errno == EAGAIN || errno == EINTR);
-    }
     s->in_at += (size_t)n;
     if (s->in_at == 2) {
         s->in = malloc(wire_get16(s->head));
@@ -184,9 +179,8 @@ static void on_stream(struct ev_loop *loop, struct ev_io *io, int events)
         forward_receive(f->step, path, f->packet, len, clock_mono_ms());
         is_well = p->serial != serial; /* what was no answer ends it */
     }
-    if (!is_well) {
+    if (!is_well)
         forward_lost(f->step, path, clock_mono_ms());
-    }
     settle(f);
 }
 
@@ -203,18 +197,16 @@ static bool on_open(void *arg, uint32_t path, const struct forward_server *to, b
     p->stream = is_tcp ? calloc(1, sizeof(*p->stream)) : NULL;
     if (fd < 0 || (is_tcp && p->stream == NULL) ||
         (connect(fd, (struct sockaddr *)&address, len) != 0 && errno != EINPROGRESS)) {
-        if (fd >= 0) {
+        if (fd >= 0)
             close(fd);
-        }
         free(p->stream);
         p->stream = NULL;
         return false;
     }
     ev_io_init(&p->io, is_tcp ? on_stream : on_datagram, fd, is_tcp ? EV_WRITE : EV_READ);
     ev_set_priority(&p->io, EV_MINPRI); /* names of ours first */
-    if (!is_tcp) {
+    if (!is_tcp)
         ev_io_start(f->loop, &p->io);
-    }
     return true;
 }
 
@@ -293,7 +285,8 @@ static uint64_t on_draw(void *arg)
 
 /* ── questions ── */
 
-/* The whole address, also of IPv6: all hosts of a network are in the same /64, and one that is mad must not cost the others their places. */
+/* The whole address, also of IPv6: all hosts of a network are in the same /64, and one that is mad must not cost the
+ * others their places. */
 static uint64_t client_hash(const struct forwarder *f, const uint8_t *address, bool is_v6)
 {
     return hash_bytes(address, is_v6 ? 16 : 4, f->key);
@@ -319,18 +312,16 @@ void forwarder_ask(struct forwarder *f, int fd, const struct msghdr *h, struct a
 {
     struct cookie_client client = acl_client(h->msg_name, NULL);
     struct waiter *w = ask(f, item, client_hash(f, client.address, client.len == 16), false, now_ms);
-    if (w == NULL) {
+    if (w == NULL)
         return;
-    }
     must(h->msg_namelen <= sizeof(w->peer) && h->msg_controllen <= sizeof(w->control));
     w->client = NULL;
     w->fd = fd;
     w->peer_len = (uint8_t)h->msg_namelen;
     memcpy(&w->peer, h->msg_name, h->msg_namelen);
     w->control_len = (uint8_t)(h->msg_control != NULL ? h->msg_controllen : 0);
-    if (w->control_len > 0) {
+    if (w->control_len > 0)
         memcpy(w->control, h->msg_control, w->control_len);
-    }
 }
 
 void forwarder_ask_for(struct forwarder *f, struct forwarder_client *c, struct answer_item *item, uint64_t now_ms)
@@ -363,11 +354,15 @@ int forwarder_new(struct ev_loop *loop, struct answer_reader *reader, uint32_t o
                   struct forwarder **out)
 {
     struct forwarder *f = calloc(1, sizeof(*f));
-    if (f == NULL) {
+    if (f == NULL)
         return ERR_NOMEM;
-    }
-    const struct forward_hooks hooks = {
-        .arg = f, .open = on_open, .close = on_close, .send = on_send, .reply = on_reply, .answer = on_answer, .draw = on_draw};
+    const struct forward_hooks hooks = {.arg = f,
+                                        .open = on_open,
+                                        .close = on_close,
+                                        .send = on_send,
+                                        .reply = on_reply,
+                                        .answer = on_answer,
+                                        .draw = on_draw};
     f->loop = loop;
     f->reader = reader;
     f->key = key;
@@ -389,15 +384,12 @@ int forwarder_new(struct ev_loop *loop, struct answer_reader *reader, uint32_t o
 
 void forwarder_free(struct forwarder *f)
 {
-    if (f == NULL) {
+    if (f == NULL)
         return;
-    }
     forward_free(f->step);
-    for (uint32_t path = 0; path < FORWARD_PATHS_MAX; path++) {
-        if (f->paths[path].io.fd >= 0) {
+    for (uint32_t path = 0; path < FORWARD_PATHS_MAX; path++)
+        if (f->paths[path].io.fd >= 0)
             on_close(f, path);
-        }
-    }
     ev_timer_stop(f->loop, &f->timer);
     free(f->waiters);
     free(f);

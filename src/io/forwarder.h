@@ -1,5 +1,5 @@
-/* The sockets of engine/forward.h, on the loop of one worker: questions outside the domains go out, answers come back to who
- * asked. */
+/* The sockets of engine/forward.h, on the loop of one worker: questions outside the domains go out, answers come back
+ * to who asked. */
 #ifndef IO_FORWARDER_H
 #define IO_FORWARDER_H
 
@@ -26,8 +26,8 @@ int forwarder_new(struct ev_loop *loop, struct answer_reader *reader, uint32_t o
 void forwarder_free(struct forwarder *f); /* NULL is allowed; no client may wait */
 void forwarder_configure(struct forwarder *f, const struct forward_options *o);
 
-/* `item` came back from answer_batch with `outside`. An answer that is there at once is in it then; any other one leaves by
- * `fd`, which must live as long as the forwarder, to the peer of `h` and from where its control data says. */
+/* `item` came back from answer_batch with `outside`. An answer that is there at once is in it then; any other one
+ * leaves by `fd`, which must live as long as the forwarder, to the peer of `h` and from where its control data says. */
 void forwarder_ask(struct forwarder *f, int fd, const struct msghdr *h, struct answer_item *item, uint64_t now_ms);
 /* The same for a client with a connection. */
 void forwarder_ask_for(struct forwarder *f, struct forwarder_client *c, struct answer_item *item, uint64_t now_ms);

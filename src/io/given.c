@@ -33,9 +33,8 @@ int given_by_manager(struct given *g)
 {
     const char *pid = getenv("LISTEN_PID"), *count = getenv("LISTEN_FDS");
     int rc = 0, n = pid != NULL && count != NULL && strtol(pid, NULL, 10) == getpid() ? atoi(count) : 0;
-    for (int fd = FIRST_FD; rc == 0 && fd < FIRST_FD + n && fcntl(fd, F_SETFD, FD_CLOEXEC) == 0; fd++) {
+    for (int fd = FIRST_FD; rc == 0 && fd < FIRST_FD + n && fcntl(fd, F_SETFD, FD_CLOEXEC) == 0; fd++)
         rc = given_add(g, fd, SOCKET_IS_LENT);
-    }
     unsetenv("LISTEN_PID"); /* they are not for check scripts */
     unsetenv("LISTEN_FDS");
     unsetenv("LISTEN_FDNAMES");
@@ -49,9 +48,8 @@ static bool find_address(int fd, struct config_listen *out)
     socklen_t len = sizeof(addr);
     memset(&addr, 0, sizeof(addr));
     *out = (struct config_listen){.port = 0};
-    if (getsockname(fd, (struct sockaddr *)&addr, &len) != 0) {
+    if (getsockname(fd, (struct sockaddr *)&addr, &len) != 0)
         return false;
-    }
     if (addr.ss_family == AF_INET) {
         const struct sockaddr_in *v4 = (const struct sockaddr_in *)&addr;
         out->port = ntohs(v4->sin_port);
@@ -89,9 +87,8 @@ int given_take(struct given *g, const struct config_listen *at, int socktype, en
         int fd = g->sockets[i].fd;
         if (fd >= 0 && type_of(fd) == socktype && find_address(fd, &where) && is_same(&where, at)) {
             g->sockets[i].fd = -1;
-            if (owner != NULL) {
+            if (owner != NULL)
                 *owner = g->sockets[i].owner;
-            }
             return fd;
         }
     }
@@ -104,9 +101,8 @@ void given_close(struct given *g)
         struct config_listen where;
         char text[LISTEN_TEXT_MAX];
         int fd = g->sockets[i].fd;
-        if (fd < 0) {
+        if (fd < 0)
             continue;
-        }
         bool is_known = find_address(fd, &where);
         log_event(LOG_LEVEL_WARN, "socket_unused", "address", is_known ? listen_text(&where, text) : "unknown",
                   "protocol", type_of(fd) == SOCK_DGRAM ? "udp" : "tcp", "why",

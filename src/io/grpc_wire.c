@@ -97,8 +97,9 @@ static void set_interest(struct grpc *g)
     ev_io_start(g->loop, &g->io);
 }
 
-/* Flow control bounds only the bytes of answers: a server may send other frames without end, and everybody else has his turn in
- * spite of that. The socket tells of the rest, because OpenSSL takes one record from it at a time, and gives all of it. */
+/* Flow control bounds only the bytes of answers: a server may send other frames without end, and everybody else has his
+ * turn in spite of that. The socket tells of the rest, because OpenSSL takes one record from it at a time, and gives
+ * all of it. */
 static void receive(struct grpc *g)
 {
     uint8_t bytes[READ_BYTES];
@@ -153,8 +154,7 @@ static void flush(struct grpc *g)
     }
     set_interest(g);
     if (nghttp2_session_want_read(g->h2) == 0 && nghttp2_session_want_write(g->h2) == 0)
-        fail(g, ERR_UNAVAILABLE,
-                  g->state == GRPC_OPENING ? "it does not speak HTTP/2" : "the server said goodbye");
+        fail(g, ERR_UNAVAILABLE, g->state == GRPC_OPENING ? "it does not speak HTTP/2" : "the server said goodbye");
 }
 
 /* ── events ── */
@@ -193,11 +193,10 @@ static void look_at_silence(struct grpc *g)
 static void on_timer(struct ev_loop *loop, ev_timer *timer, int events)
 {
     struct grpc *g = timer->data;
-    if (g->state == GRPC_OPENING) {
+    if (g->state == GRPC_OPENING)
         fail(g, ERR_UNAVAILABLE, "no answer in time");
-    } else if (g->state == GRPC_OPEN) {
+    else if (g->state == GRPC_OPEN)
         look_at_silence(g);
-    }
     grpc_tell(g);
 }
 

@@ -70,10 +70,9 @@ int handover_connect(const struct config_listen *at, uid_t self, int *fd, struct
         setsockopt(*fd, SOL_SOCKET, SO_SNDTIMEO, &connect_time, sizeof(connect_time)) == 0 &&
         connect(*fd, (struct sockaddr *)&name, len) == 0) {
         bool is_welcome = may_talk(*fd, self, &who) && (geteuid() == 0 || geteuid() == who.uid);
-        return is_welcome
-                   ? 0
-                   : err_set(e, ERR_NOAUTH, "the server on %s runs as user %u; replace it as that user",
-                             listen_text(at, text), (unsigned)who.uid);
+        return is_welcome ? 0
+                          : err_set(e, ERR_NOAUTH, "the server on %s runs as user %u; replace it as that user",
+                                    listen_text(at, text), (unsigned)who.uid);
     }
     return errno == ECONNREFUSED
                ? err_set(e, ERR_NOTFOUND, "there is no server on %s to replace; start without --replace",
@@ -113,9 +112,8 @@ int handover_receive(int fd, struct handover_message *m)
     struct msghdr h = {.msg_iov = &iov, .msg_iovlen = 1, .msg_control = control, .msg_controllen = sizeof(control)};
     ssize_t n = recvmsg(fd, &h, MSG_CMSG_CLOEXEC);
     m->n_fds = 0;
-    if (n <= 0) {
+    if (n <= 0)
         return n < 0 && (errno == EAGAIN || errno == EINTR) ? ERR_MORE : ERR_IO;
-    }
     m->text[n] = '\0';
     struct cmsghdr *c = CMSG_FIRSTHDR(&h);
     if (c != NULL && c->cmsg_level == SOL_SOCKET && c->cmsg_type == SCM_RIGHTS) {

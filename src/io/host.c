@@ -19,9 +19,8 @@
 /* The bytes of an address of either family; NULL: another family. */
 static const uint8_t *bytes_of(const struct sockaddr *a)
 {
-    if (a == NULL || (a->sa_family != AF_INET && a->sa_family != AF_INET6)) {
+    if (a == NULL || (a->sa_family != AF_INET && a->sa_family != AF_INET6))
         return NULL;
-    }
     return a->sa_family == AF_INET6 ? ((const struct sockaddr_in6 *)(const void *)a)->sin6_addr.s6_addr
                                     : (const uint8_t *)&((const struct sockaddr_in *)(const void *)a)->sin_addr;
 }
@@ -29,14 +28,12 @@ static const uint8_t *bytes_of(const struct sockaddr *a)
 int host_networks(void (*each)(void *arg, const struct config_network *network, const uint8_t *address), void *arg)
 {
     struct ifaddrs *all;
-    if (getifaddrs(&all) != 0) {
+    if (getifaddrs(&all) != 0)
         return ERR_IO;
-    }
     for (const struct ifaddrs *i = all; i != NULL; i = i->ifa_next) {
         const uint8_t *address = bytes_of(i->ifa_addr), *mask = bytes_of(i->ifa_netmask);
-        if (address == NULL || mask == NULL || (i->ifa_flags & IFF_UP) == 0) {
+        if (address == NULL || mask == NULL || (i->ifa_flags & IFF_UP) == 0)
             continue;
-        }
         struct config_network network = {.is_v6 = i->ifa_addr->sa_family == AF_INET6};
         for (size_t k = 0; k < (network.is_v6 ? 16 : 4); k++) {
             network.address[k] = address[k] & mask[k];
@@ -48,7 +45,8 @@ int host_networks(void (*each)(void *arg, const struct config_network *network, 
     return 0;
 }
 
-/* The order does not matter. Each container that starts brings a link-local address, of the same network as all others. */
+/* The order does not matter. Each container that starts brings a link-local address, of the same network as all
+ * others. */
 static void add_to_digest(void *digest, const struct config_network *network, const uint8_t *address)
 {
     bool is_link_local = network->is_v6 && address[0] == 0xfe && (address[1] & 0xc0) == 0x80;
@@ -66,9 +64,8 @@ uint64_t host_networks_digest(void)
 static bool server_parse(char *text, struct forward_server *out)
 {
     *out = (struct forward_server){.port = DNS_PORT};
-    if (inet_pton(AF_INET, text, out->address) == 1) {
+    if (inet_pton(AF_INET, text, out->address) == 1)
         return true;
-    }
     char *scope = strchr(text, '%');
     if (scope != NULL) {
         *scope = '\0';
@@ -83,12 +80,10 @@ static int read_name_servers(const char *path, struct forward_server *out, size_
     char line[512], text[INET6_ADDRSTRLEN + IF_NAMESIZE + 1];
     int n = 0;
     FILE *f = fopen(path, "re");
-    if (f == NULL) {
+    if (f == NULL)
         return ERR_IO;
-    }
-    while ((size_t)n < cap && fgets(line, sizeof(line), f) != NULL) {
+    while ((size_t)n < cap && fgets(line, sizeof(line), f) != NULL)
         n += sscanf(line, "nameserver%*[ \t]%62s", text) == 1 && server_parse(text, &out[n]);
-    }
     bool is_read = !ferror(f);
     fclose(f);
     return is_read ? n : ERR_IO;
@@ -105,9 +100,8 @@ static bool is_resolved(const struct forward_server *s)
 int host_name_servers(const char *path, struct forward_server *out, size_t cap)
 {
     int n = read_name_servers(path, out, cap);
-    if (n != 1 || !is_resolved(&out[0])) {
+    if (n != 1 || !is_resolved(&out[0]))
         return n;
-    }
     int behind = read_name_servers(RESOLVED_FILE, out, cap);
     return behind >= 0 ? behind : read_name_servers(path, out, cap);
 }
@@ -120,9 +114,9 @@ uint64_t host_name_servers_digest(const char *path)
 uint64_t host_file_digest(const char *path)
 {
     struct stat st;
-    if (stat(path, &st) != 0) {
+    if (stat(path, &st) != 0)
         return 0;
-    }
-    const uint64_t what[] = {st.st_dev, st.st_ino, (uint64_t)st.st_size, (uint64_t)st.st_mtim.tv_sec, (uint64_t)st.st_mtim.tv_nsec};
+    const uint64_t what[] = {st.st_dev, st.st_ino, (uint64_t)st.st_size, (uint64_t)st.st_mtim.tv_sec,
+                             (uint64_t)st.st_mtim.tv_nsec};
     return hash_bytes(what, sizeof(what), 0);
 }

@@ -40,10 +40,9 @@ bool httpd_is_over(struct httpd *h)
 static void run(struct httpd *h)
 {
     h->must_run = false;
-    for (int i = 0; i < N_DAEMONS; i++) {
+    for (int i = 0; i < N_DAEMONS; i++)
         if (h->daemons[i].mhd != NULL)
             (void)MHD_run(h->daemons[i].mhd);
-    }
 }
 
 /* Has it work that its epoll does not tell of? */

@@ -24,8 +24,8 @@ struct httpd;
 struct httpd_limits {
     uint32_t clients, clients_per_address; /* connections; one more gets 429 */
     size_t body_max;                       /* bytes; a larger one gets 413 */
-    uint32_t idle_ms; /* until a whole request must have come, from the end of the one before */
-    struct http_names names[2]; /* http_server.names */
+    uint32_t idle_ms;                      /* until a whole request must have come, from the end of the one before */
+    struct http_names names[2];            /* http_server.names */
 };
 
 struct httpd_tls { /* PEM; copied by the TLS library */
@@ -41,7 +41,7 @@ struct httpd_options { /* all pointers are borrowed for the server's life, but t
     const struct notices *notices;
     struct answer_reader *reader; /* http_server.reader */
     struct http_app app;
-    const struct httpd_tls *tls;  /* NULL: no listener of httpd_listen may have is_tls */
+    const struct httpd_tls *tls; /* NULL: no listener of httpd_listen may have is_tls */
     uint64_t seed;
     struct httpd_limits limits;
     const struct registry_options *registry;

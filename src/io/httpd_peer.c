@@ -119,12 +119,14 @@ void peer_accepted(void *httpd, int fd, const struct sockaddr_storage *from, soc
     struct httpd *h = httpd;
     const unsigned unsent = UNSENT_MAX_MS;
     tune_connection(fd);
-    (void)setsockopt(fd, IPPROTO_TCP, TCP_USER_TIMEOUT, &unsent, sizeof(unsent)); /* likewise harmless on a Unix socket */
+    /* likewise harmless on a Unix socket */
+    (void)setsockopt(fd, IPPROTO_TCP, TCP_USER_TIMEOUT, &unsent, sizeof(unsent));
     h->must_run = true;
     if (is_full(h, from))
         refuse(h, fd, daemon == DAEMON_TLS, too_many);
     else
-        (void)MHD_add_connection(h->daemons[daemon].mhd, fd, (const struct sockaddr *)from, len); /* closes it if it fails */
+        /* closes it if it fails */
+        (void)MHD_add_connection(h->daemons[daemon].mhd, fd, (const struct sockaddr *)from, len);
 }
 
 /* ── life ── */

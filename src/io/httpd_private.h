@@ -1,4 +1,5 @@
-/* Shared by httpd.c (loop, listeners, connections) and httpd_exchange.c (a request and its reply). Nobody else includes this. */
+/* Shared by httpd.c (loop, listeners, connections) and httpd_exchange.c (a request and its reply). Nobody else includes
+ * this. */
 #ifndef IO_HTTPD_PRIVATE_H
 #define IO_HTTPD_PRIVATE_H
 
@@ -35,12 +36,12 @@ struct httpd_source {
 struct peer {
     struct httpd *httpd;
     int fd;
-    struct wheel_entry deadline;  /* armed while a request is awaited */
-    struct httpd_source *source;  /* NULL: not counted */
+    struct wheel_entry deadline;    /* armed while a request is awaited */
+    struct httpd_source *source;    /* NULL: not counted */
     char address[INET6_ADDRSTRLEN]; /* of another machine; "": this one */
-    struct exchange *exchange;    /* the request that is being answered */
-    bool is_known;   /* its certificate is good, or it needs none */
-    bool is_hung_up;              /* the peer sends nothing more, and has probably gone */
+    struct exchange *exchange;      /* the request that is being answered */
+    bool is_known;                  /* its certificate is good, or it needs none */
+    bool is_hung_up;                /* the peer sends nothing more, and has probably gone */
 };
 
 /* A request and its reply. */
@@ -57,12 +58,12 @@ struct exchange {
     uint64_t id;          /* of that event; 0: none */
     struct buf body;      /* of the request; then, of a stream, what is still to be sent */
     char *target;
-    bool has_begun;  /* the whole request was here */
-    bool is_done;    /* call.reply is to be sent; NULL: there was no memory for it */
-    bool is_asleep;  /* suspended in the library */
-    bool has_slept;  /* and had to wait for its reply */
+    bool has_begun;    /* the whole request was here */
+    bool is_done;      /* call.reply is to be sent; NULL: there was no memory for it */
+    bool is_asleep;    /* suspended in the library */
+    bool has_slept;    /* and had to wait for its reply */
     bool is_streaming; /* its head is on the way, and counted */
-    size_t held; /* bytes of the request's body, counted in httpd->bodies */
+    size_t held;       /* bytes of the request's body, counted in httpd->bodies */
     bool is_ambiguous, is_too_large, is_one_too_many, is_stream_over;
 };
 
@@ -102,7 +103,7 @@ void peer_await(struct peer *p);    /* its next whole request, for so long */
 void peers_expire(struct httpd *h); /* those whose deadline is over */
 
 /* httpd_tls.c */
-bool peer_is_private(struct MHD_Connection *connection); /* does it come through TLS? */
+bool peer_is_private(struct MHD_Connection *connection);               /* does it come through TLS? */
 bool peer_is_known(struct peer *p, struct MHD_Connection *connection); /* may it ask at all? */
 
 /* httpd_exchange.c: callbacks of the library, and what wakes an exchange */

@@ -72,27 +72,22 @@ bool listen_is_wildcard(const struct config_listen *at)
 /* What a person can do about it; "" if the error says it all. */
 static const char *hint(const struct config_listen *at, int error)
 {
-    if (error == EACCES && !at->is_unix && at->port < 1024) {
+    if (error == EACCES && !at->is_unix && at->port < 1024)
         return "; ports below 1024 need root, CAP_NET_BIND_SERVICE or sysctl net.ipv4.ip_unprivileged_port_start";
-    }
-    if (error == EADDRINUSE) {
+    if (error == EADDRINUSE)
         return "; find out who has it by `ss -lnp`, or listen on another address or port";
-    }
-    if (error == EADDRNOTAVAIL) {
+    if (error == EADDRNOTAVAIL)
         return "; this machine has no such address";
-    }
-    if (at->is_unix && error == ENOENT) {
+    if (at->is_unix && error == ENOENT)
         return "; its folder does not exist, and could not be made";
-    }
     return "";
 }
 
 static int fail(const struct config_listen *at, int socktype, int fd, int error, struct err *e)
 {
     char text[LISTEN_TEXT_MAX];
-    if (fd >= 0) {
+    if (fd >= 0)
         close(fd);
-    }
     return err_set(e, ERR_IO, "cannot listen on %s%s: %s%s", listen_text(at, text),
                    at->is_unix              ? ""
                    : socktype == SOCK_DGRAM ? "/udp"
@@ -111,14 +106,12 @@ static int set_udp_options(int fd, const struct config_listen *at)
 {
     (void)set_int(fd, SOL_SOCKET, SO_RCVBUF, UDP_BUFFER);
     (void)set_int(fd, SOL_SOCKET, SO_SNDBUF, UDP_BUFFER);
-    if (at->is_v6) {
+    if (at->is_v6)
         (void)set_int(fd, IPPROTO_IPV6, IPV6_MTU_DISCOVER, IPV6_PMTUDISC_OMIT);
-    } else {
+    else
         (void)set_int(fd, IPPROTO_IP, IP_MTU_DISCOVER, IP_PMTUDISC_PROBE);
-    }
-    if (!listen_is_wildcard(at)) {
+    if (!listen_is_wildcard(at))
         return 0;
-    }
     return at->is_v6 ? set_int(fd, IPPROTO_IPV6, IPV6_RECVPKTINFO, 1) : set_int(fd, IPPROTO_IP, IP_PKTINFO, 1);
 }
 
@@ -126,9 +119,8 @@ static int learn_port(struct config_listen *at, int fd)
 {
     struct sockaddr_storage addr;
     socklen_t len = sizeof(addr);
-    if (getsockname(fd, (struct sockaddr *)&addr, &len) != 0) {
+    if (getsockname(fd, (struct sockaddr *)&addr, &len) != 0)
         return -1;
-    }
     at->port = ntohs(at->is_v6 ? ((struct sockaddr_in6 *)&addr)->sin6_port : ((struct sockaddr_in *)&addr)->sin_port);
     return 0;
 }
@@ -143,9 +135,8 @@ static int open_inet(struct config_listen *at, int socktype, enum sharing sharin
         (socktype == SOCK_STREAM && set_int(*fd, SOL_SOCKET, SO_REUSEADDR, 1) != 0) ||
         (socktype == SOCK_DGRAM && set_udp_options(*fd, at) != 0) ||
         (sharing == SHARED && set_int(*fd, SOL_SOCKET, SO_REUSEPORT, 1) != 0) ||
-        bind(*fd, (struct sockaddr *)&where.addr, where.len) != 0) {
+        bind(*fd, (struct sockaddr *)&where.addr, where.len) != 0)
         return -1;
-    }
     return at->port == 0 ? learn_port(at, *fd) : 0;
 }
 
@@ -153,16 +144,15 @@ static int open_inet(struct config_listen *at, int socktype, enum sharing sharin
 static bool is_answered(const struct listen_address *where)
 {
     int fd = socket(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
-    if (fd < 0) {
+    if (fd < 0)
         return true; /* nobody knows: keep the file */
-    }
     bool is = connect(fd, (const struct sockaddr *)&where->addr, where->len) == 0 || errno != ECONNREFUSED;
     close(fd);
     return is;
 }
 
-/* For everybody to connect to. The mode is there from the beginning: a chmod by root could meet another file by then, if
- * the folder is somebody else's. */
+/* For everybody to connect to. The mode is there from the beginning: a chmod by root could meet another file by then,
+ * if the folder is somebody else's. */
 static int bind_unix(int fd, const struct listen_address *where)
 {
     mode_t mask = umask(0111);
@@ -181,9 +171,8 @@ static int open_unix(const struct config_listen *at, int *fd)
             errno = EADDRINUSE;
             return -1;
         }
-        if (unlink(at->path) != 0) {
+        if (unlink(at->path) != 0)
             return -1;
-        }
     }
     *fd = socket(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
     return *fd >= 0 ? bind_unix(*fd, &where) : -1;
@@ -223,21 +212,18 @@ int listen_adopt(const struct config_listen *at, int socktype, int fd, struct er
                        "the socket that was given for %s takes IPv4, too; set BindIPv6Only=ipv6-only in its unit",
                        at->text);
     }
-    if (make_plain(fd) != 0 || (socktype == SOCK_DGRAM ? set_udp_options(fd, at) : listen(fd, BACKLOG)) != 0) {
+    if (make_plain(fd) != 0 || (socktype == SOCK_DGRAM ? set_udp_options(fd, at) : listen(fd, BACKLOG)) != 0)
         return fail(at, socktype, -1, errno, e);
-    }
     return 0;
 }
 
 void listen_close(const struct config_listen *at, int fd)
 {
-    if (fd < 0) {
+    if (fd < 0)
         return;
-    }
     close(fd);
-    if (at->is_unix) {
+    if (at->is_unix)
         (void)unlink(at->path); /* without the right to do so the next start replaces it */
-    }
 }
 
 /* ── a port shared by the workers ── */
@@ -245,12 +231,10 @@ void listen_close(const struct config_listen *at, int fd)
 void listen_close_pairs(struct listen_pair *pairs, unsigned n)
 {
     for (unsigned i = 0; i < n; i++) {
-        if (pairs[i].udp >= 0) {
+        if (pairs[i].udp >= 0)
             close(pairs[i].udp);
-        }
-        if (pairs[i].tcp >= 0) {
+        if (pairs[i].tcp >= 0)
             close(pairs[i].tcp);
-        }
         pairs[i] = (struct listen_pair){.udp = -1, .tcp = -1};
     }
 }
@@ -272,9 +256,8 @@ static int open_first(struct config_listen *at, struct listen_pair *pair, struct
         }
         return fail(at, SOCK_STREAM, -1, error, e);
     }
-    if (set_int(pair->udp, SOL_SOCKET, SO_REUSEPORT, 1) != 0 || set_int(pair->tcp, SOL_SOCKET, SO_REUSEPORT, 1) != 0) {
+    if (set_int(pair->udp, SOL_SOCKET, SO_REUSEPORT, 1) != 0 || set_int(pair->tcp, SOL_SOCKET, SO_REUSEPORT, 1) != 0)
         return fail(at, SOCK_STREAM, -1, errno, e);
-    }
     return 0;
 }
 
@@ -282,9 +265,8 @@ static int open_first(struct config_listen *at, struct listen_pair *pair, struct
 static int open_new(struct config_listen *at, struct listen_pair *pair, struct err *e)
 {
     int rc = ERR_MORE;
-    for (unsigned tries = 0; tries < PORT_TRIES && rc == ERR_MORE; tries++) {
+    for (unsigned tries = 0; tries < PORT_TRIES && rc == ERR_MORE; tries++)
         rc = open_first(at, pair, e);
-    }
     return rc == ERR_MORE ? fail(at, SOCK_STREAM, -1, EADDRINUSE, e) : rc;
 }
 
@@ -298,16 +280,13 @@ static int adopt(const struct config_listen *at, int socktype, int fd, struct er
 /* Beside `first`, which is there; or alone if that is -1. */
 static int open_another(struct config_listen *at, int socktype, int first, int *fd, struct err *e)
 {
-    if (*fd >= 0) {
+    if (*fd >= 0)
         return 0;
-    }
-    if (open_inet(at, socktype, first >= 0 ? SHARED : ALONE, fd) == 0) {
+    if (open_inet(at, socktype, first >= 0 ? SHARED : ALONE, fd) == 0)
         return adopt(at, socktype, *fd, e);
-    }
     int error = errno;
-    if (*fd >= 0) {
+    if (*fd >= 0)
         close(*fd);
-    }
     *fd = first >= 0 ? fcntl(first, F_DUPFD_CLOEXEC, 0) : -1;
     return *fd >= 0 ? 0 : fail(at, socktype, -1, error, e);
 }
@@ -317,9 +296,8 @@ int listen_fill_pairs(struct config_listen *at, struct listen_pair *pairs, unsig
     int rc = 0;
     for (unsigned i = 1; rc == 0 && i < n; i++) {
         rc = open_another(at, SOCK_DGRAM, pairs[0].udp, &pairs[i].udp, e);
-        if (rc == 0) {
+        if (rc == 0)
             rc = open_another(at, SOCK_STREAM, pairs[0].tcp, &pairs[i].tcp, e);
-        }
     }
     return rc;
 }
@@ -329,19 +307,16 @@ int listen_open_pairs(struct config_listen *at, struct listen_pair *pairs, unsig
     int rc = 0;
     if (pairs[0].udp < 0 && pairs[0].tcp < 0) {
         rc = open_new(at, &pairs[0], e);
-        if (rc == 0 && listen(pairs[0].tcp, BACKLOG) != 0) {
+        if (rc == 0 && listen(pairs[0].tcp, BACKLOG) != 0)
             rc = fail(at, SOCK_STREAM, -1, errno, e);
-        }
         return rc == 0 ? listen_fill_pairs(at, pairs, n, e) : rc;
     }
     for (unsigned i = 0; rc == 0 && i < n; i++) {
         rc = adopt(at, SOCK_DGRAM, pairs[i].udp, e);
-        if (rc == 0) {
+        if (rc == 0)
             rc = adopt(at, SOCK_STREAM, pairs[i].tcp, e);
-        }
     }
-    if (rc == 0) {
+    if (rc == 0)
         rc = open_another(at, SOCK_DGRAM, -1, &pairs[0].udp, e);
-    }
     return rc == 0 ? open_another(at, SOCK_STREAM, -1, &pairs[0].tcp, e) : rc;
 }

@@ -1,5 +1,5 @@
-/* What can go wrong: another thread takes the place of the spare descriptor while that is in use. Until there is one again nobody could
- * be told, so the listeners rest. */
+/* What can go wrong: another thread takes the place of the spare descriptor while that is in use. Until there is one
+ * again nobody could be told, so the listeners rest. */
 #include "config.h" /* _GNU_SOURCE */
 #include "io/listeners.h"
 

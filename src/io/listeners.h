@@ -1,5 +1,6 @@
-/* Listening sockets of one kind of server, which share what is done when there are no more descriptors: the next client is told so and
- * closed, by a descriptor that is kept for that. Otherwise it would wait, and the socket stay ready. Control thread only. */
+/* Listening sockets of one kind of server, which share what is done when there are no more descriptors: the next client
+ * is told so and closed, by a descriptor that is kept for that. Otherwise it would wait, and the socket stay ready.
+ * Control thread only. */
 #ifndef IO_LISTENERS_H
 #define IO_LISTENERS_H
 

@@ -1,7 +1,7 @@
-/* Lookups of names that nobody waits for any more. getaddrinfo cannot be stopped: when a probe ends, by its timeout, its thread goes
- * on until the resolver gives up. While name servers are silent there would be ten of them for each check, and soon no thread or
- * descriptor for anybody. So probes remember when the last ones must have ended, and none that needs a name begins while that are
- * too many. */
+/* Lookups of names that nobody waits for any more. getaddrinfo cannot be stopped: when a probe ends, by its timeout,
+ * its thread goes on until the resolver gives up. While name servers are silent there would be ten of them for each
+ * check, and soon no thread or descriptor for anybody. So probes remember when the last ones must have ended, and none
+ * that needs a name begins while that are too many. */
 #ifndef IO_LOOKUPS_H
 #define IO_LOOKUPS_H
 
@@ -11,7 +11,7 @@
 #define LOOKUPS_LEFT_MAX 256
 #define LOOKUP_MS        30000 /* the resolver's patience: by default two servers are asked twice, 5 s each time */
 
-struct lookups { /* zeroed at first */
+struct lookups {                       /* zeroed at first */
     uint64_t end_ms[LOOKUPS_LEFT_MAX]; /* of the last ones, a ring */
     unsigned next;
 };

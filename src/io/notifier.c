@@ -1,11 +1,12 @@
 /* Who is told, and by which way.
  *
- * The happy path: the message is written in the form that the way needs, and the way is taken; its end comes from the loop, by a
- * timer of 0 s, because what ended must not be freed from within its own callback.
+ * The happy path: the message is written in the form that the way needs, and the way is taken; its end comes from the
+ * loop, by a timer of 0 s, because what ended must not be freed from within its own callback.
  *
- * What can go wrong: all that can with other people's servers and programs; each failure says what it was, and, where that is
- * known, what would be right. The programs called sendmail mostly gain rights when they start (setuid, setgid), which no program
- * of a server in the sandbox can: so the way of mail is SMTP, to this host as well, unless the configuration says otherwise. */
+ * What can go wrong: all that can with other people's servers and programs; each failure says what it was, and, where
+ * that is known, what would be right. The programs called sendmail mostly gain rights when they start (setuid, setgid),
+ * which no program of a server in the sandbox can: so the way of mail is SMTP, to this host as well, unless the
+ * configuration says otherwise. */
 #include "config.h" /* _GNU_SOURCE */
 #include "io/notifier.h"
 
@@ -96,7 +97,8 @@ static void on_end(void *arg, uint64_t number, const struct program_result *end)
     else
         delivery_end(d, is_mail && is_refused(end) ? ERR_BADARG : ERR_IO,
                      is_mail && strstr(end->output, "Permission denied") != NULL
-                         ? "if it gains rights when it starts, it cannot here: without command the mail server of this host gets the mail"
+                         ? "if it gains rights when it starts, it cannot here: without command the mail server of this "
+                           "host gets the mail"
                          : "",
                      "%s", program_describe(end, text, sizeof(text)));
 }
@@ -111,7 +113,8 @@ static void run_program(struct delivery *d, const struct notify_message *m)
                                     .input = d->body.data,
                                     .input_len = d->body.len,
                                     .timeout_ms = PROGRAM_MS};
-    int rc = env != NULL ? program_start(d->owner->programs, &job, &e) : err_set(&e, ERR_NOMEM, "%s", err_meaning(ERR_NOMEM));
+    int rc = env != NULL ? program_start(d->owner->programs, &job, &e)
+                         : err_set(&e, ERR_NOMEM, "%s", err_meaning(ERR_NOMEM));
     if (rc != 0)
         delivery_end(d, ERR_IO, "", "%s", e.text);
     free(env);
@@ -164,7 +167,8 @@ static void send_syslog(struct delivery *d)
     int fd = socket(AF_UNIX, SOCK_DGRAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
     ssize_t n = fd < 0 ? -1 : sendto(fd, d->body.data, d->body.len, MSG_NOSIGNAL, (struct sockaddr *)&to, sizeof(to));
     if (n < 0)
-        delivery_end(d, ERR_IO, errno == ENOENT ? "is there a syslog daemon on this host?" : "", "%s: %s", path, strerror(errno));
+        delivery_end(d, ERR_IO, errno == ENOENT ? "is there a syslog daemon on this host?" : "", "%s: %s", path,
+                     strerror(errno));
     else
         delivery_end(d, 0, "", "%s", path);
     if (fd >= 0)
@@ -234,8 +238,8 @@ bool notifier_is_testing(const struct notifier *n)
 
 /* ── life ── */
 
-/* Mail servers ask whether the domain of a sender exists. That of who gets it does; and it is the same on all nodes, on which the
- * mail's id depends. */
+/* Mail servers ask whether the domain of a sender exists. That of who gets it does; and it is the same on all nodes, on
+ * which the mail's id depends. */
 static void choose_from(struct notifier *n)
 {
     const struct config_notify *c = n->config;
@@ -246,8 +250,9 @@ static void choose_from(struct notifier *n)
 
 bool notifier_asks_system(const struct config_notify *c)
 {
-    return c->ca_file == NULL && (c->type == CONFIG_NOTIFY_MAIL ? c->command == NULL && c->has_tls
-                                                                : c->type == CONFIG_NOTIFY_WEBHOOK && strncmp(c->url, "https:", 6) == 0);
+    return c->ca_file == NULL &&
+           (c->type == CONFIG_NOTIFY_MAIL ? c->command == NULL && c->has_tls
+                                          : c->type == CONFIG_NOTIFY_WEBHOOK && strncmp(c->url, "https:", 6) == 0);
 }
 
 static bool is_equal(const char *a, const char *b)
@@ -276,7 +281,8 @@ const struct config_notify *notifier_config(const struct notifier *n)
     return n->config;
 }
 
-int notifier_new(struct ev_loop *loop, const struct config_notify *c, struct tls *system, struct notifier **out, struct err *e)
+int notifier_new(struct ev_loop *loop, const struct config_notify *c, struct tls *system, struct notifier **out,
+                 struct err *e)
 {
     struct notifier *n = calloc(1, sizeof(*n));
     if (n == NULL)

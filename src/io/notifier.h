@@ -24,17 +24,18 @@ struct notifier_result {
     int code;               /* 0: delivered; ERR_IO: not now; ERR_BADARG: refused, as it will be again */
     uint32_t retry_after_s; /* how long the receiver wants to be left alone; 0: it did not say */
     uint32_t took_ms;
-    const char *why;        /* one line: whom it has reached, or what was wrong */
-    const char *remedy;     /* what would be right; "": nobody knows */
-    const char *exchange;   /* all that was said, a line each, without secrets; "": there is no more to tell */
+    const char *why;      /* one line: whom it has reached, or what was wrong */
+    const char *remedy;   /* what would be right; "": nobody knows */
+    const char *exchange; /* all that was said, a line each, without secrets; "": there is no more to tell */
 };
 
 /* Once for each message, from the loop; it must neither send nor free. `r` is valid during the call. */
 typedef void notifier_done_fn(void *arg, const struct notifier_result *r);
 
-/* `c` outlives it, as does `system`: whom the system trusts, which takes long to read; NULL will do where notifier_asks_system says no.
- * ERR_NOMEM; ERR_BADARG: ca_file is missing or wrong. */
-int notifier_new(struct ev_loop *loop, const struct config_notify *c, struct tls *system, struct notifier **out, struct err *e) MUST_CHECK;
+/* `c` outlives it, as does `system`: whom the system trusts, which takes long to read; NULL will do where
+ * notifier_asks_system says no. ERR_NOMEM; ERR_BADARG: ca_file is missing or wrong. */
+int notifier_new(struct ev_loop *loop, const struct config_notify *c, struct tls *system, struct notifier **out,
+                 struct err *e) MUST_CHECK;
 bool notifier_asks_system(const struct config_notify *c);
 const struct config_notify *notifier_config(const struct notifier *n);
 /* Do they lead to the same place by the same way? */

@@ -1,5 +1,5 @@
-/* Shared by notifier.c, which knows the ways, and notifier_transfer.c, which goes those over the network. Nobody else includes
- * this. */
+/* Shared by notifier.c, which knows the ways, and notifier_transfer.c, which goes those over the network. Nobody else
+ * includes this. */
 #ifndef IO_NOTIFIER_PRIVATE_H
 #define IO_NOTIFIER_PRIVATE_H
 

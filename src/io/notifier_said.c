@@ -1,8 +1,8 @@
-/* What is said between a notifier and the servers of others: kept as text for whoever tries a notifier and finds that it does not work,
- * and followed, because a mail server says why in its replies.
+/* What is said between a notifier and the servers of others: kept as text for whoever tries a notifier and finds that
+ * it does not work, and followed, because a mail server says why in its replies.
  *
- * Secrets: the text has neither passwords, nor the path of a webhook, which is all that some rooms need to let anybody in. Servers
- * repeat such things in their errors, so they are looked for in all of it, at the end. */
+ * Secrets: the text has neither passwords, nor the path of a webhook, which is all that some rooms need to let anybody
+ * in. Servers repeat such things in their errors, so they are looked for in all of it, at the end. */
 #include "config.h" /* _GNU_SOURCE */
 
 #include <openssl/evp.h>
@@ -114,7 +114,8 @@ int transfer_on_said(CURL *easy, curl_infotype type, char *data, size_t len, voi
         note(t, '>', text, (size_t)snprintf(text, sizeof(text), "(%zu bytes of the message)", len));
         return 0;
     }
-    while (len > 0 && (type == CURLINFO_TEXT || type == CURLINFO_HEADER_IN || type == CURLINFO_HEADER_OUT || type == CURLINFO_DATA_IN)) {
+    while (len > 0 && (type == CURLINFO_TEXT || type == CURLINFO_HEADER_IN || type == CURLINFO_HEADER_OUT ||
+                       type == CURLINFO_DATA_IN)) {
         const char *end = memchr(data, '\n', len);
         size_t whole = end != NULL ? (size_t)(end - data) + 1 : len, shown = whole;
         while (shown > 0 && (data[shown - 1] == '\n' || data[shown - 1] == '\r'))

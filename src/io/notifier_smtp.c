@@ -1,10 +1,11 @@
 /* Mail, after the login: a question and a reply at a time, RFC 5321 section 3.3.
  *
- * The happy path: MAIL, RCPT for each recipient, DATA, the message, and the server's word that it has it; then QUIT, to which no
- * reply is awaited.
+ * The happy path: MAIL, RCPT for each recipient, DATA, the message, and the server's word that it has it; then QUIT, to
+ * which no reply is awaited.
  *
- * What can go wrong: a server says no, to a recipient or to all of it; it is silent, or says too much. libcurl could send the mail,
- * too, but waits within its own function until the server has looked the message over: for seconds, or minutes. Here nobody waits. */
+ * What can go wrong: a server says no, to a recipient or to all of it; it is silent, or says too much. libcurl could
+ * send the mail, too, but waits within its own function until the server has looked the message over: for seconds, or
+ * minutes. Here nobody waits. */
 #include "config.h" /* _GNU_SOURCE */
 
 #include <stdio.h>
@@ -135,7 +136,8 @@ static void on_io(struct ev_loop *loop, ev_io *io, int events)
         t->received += n;
         buf_append(&t->smtp.in, some, n);
         if (code != CURLE_OK || n == 0 || t->received > REPLIES_MAX || t->smtp.in.failed) {
-            (void)snprintf(t->error, sizeof(t->error), "%s", n == 0 ? "it has closed the connection" : "it says too much");
+            (void)snprintf(t->error, sizeof(t->error), "%s",
+                           n == 0 ? "it has closed the connection" : "it says too much");
             end(t, CURLE_RECV_ERROR);
         } else {
             take_lines(t);

@@ -1,14 +1,14 @@
 /* Mail to a server, and webhooks, by libcurl.
  *
- * The happy path: each delivery has a small loop of libcurl's own, on ours; notifier_said.c listens. For mail libcurl connects,
- * secures the connection and logs in, and notifier_smtp.c goes on.
+ * The happy path: each delivery has a small loop of libcurl's own, on ours; notifier_said.c listens. For mail libcurl
+ * connects, secures the connection and logs in, and notifier_smtp.c goes on.
  *
- * What can go wrong: all of it belongs to others. A mail server says why in its replies, so the last refusal is part of the error. One
- * recipient that is refused does not keep the mail from the others.
+ * What can go wrong: all of it belongs to others. A mail server says why in its replies, so the last refusal is part of
+ * the error. One recipient that is refused does not keep the mail from the others.
  *
- * Nobody may wait here. When libcurl closes a connection that failed before the login it says QUIT and waits for the answer, up to two
- * minutes: so the socket is closed for reading by then, and there is nothing to wait for. Certificates that are trusted are read once
- * (io/tls.h): libcurl would read all of them for each loop, 14 ms. */
+ * Nobody may wait here. When libcurl closes a connection that failed before the login it says QUIT and waits for the
+ * answer, up to two minutes: so the socket is closed for reading by then, and there is nothing to wait for.
+ * Certificates that are trusted are read once (io/tls.h): libcurl would read all of them for each loop, 14 ms. */
 #include "config.h" /* _GNU_SOURCE */
 
 #include <curl/curl.h>
@@ -25,11 +25,11 @@
 #include "io/dial.h"
 #include "io/notifier_transfer.h"
 
-#define TIMEOUT_MS   30000L  /* for mail until the login */
-#define CONNECT_MS   20000L  /* for mail with the greeting */
-#define SECURE_PORT  ":465"  /* RFC 8314 section 7.3 */
-#define WAIT_MAX_S   600   /* that a server may ask for: nobody is silenced for a day by a proxy */
-#define BODY_MAX     65536 /* bytes of an answer that are read */
+#define TIMEOUT_MS  30000L /* for mail until the login */
+#define CONNECT_MS  20000L /* for mail with the greeting */
+#define SECURE_PORT ":465" /* RFC 8314 section 7.3 */
+#define WAIT_MAX_S  600    /* that a server may ask for: nobody is silenced for a day by a proxy */
+#define BODY_MAX    65536  /* bytes of an answer that are read */
 
 /* ── the end ── */
 
@@ -64,7 +64,7 @@ static const char *remedy_of(const struct transfer *t, CURLcode code)
         return "if it speaks no TLS there, it wants smtp:// or http://";
     case CURLE_OPERATION_TIMEDOUT:
         curl_easy_getinfo(t->easy, CURLINFO_CONNECT_TIME, &connected_s);
-        return connected_s == 0.                ? firewall
+        return connected_s == 0.               ? firewall
                : is_mail && t->said[0] == '\0' ? "if it speaks TLS from the beginning, it wants smtps://"
                                                : "";
     default:
@@ -78,7 +78,8 @@ static void end_failed(struct transfer *t, CURLcode code)
     char host[CONFIG_HOST_MAX + 1];
     const char *why = t->error[0] != '\0' ? t->error : curl_easy_strerror(code);
     long os_errno = 0;
-    if (code == CURLE_COULDNT_CONNECT && curl_easy_getinfo(t->easy, CURLINFO_OS_ERRNO, &os_errno) == CURLE_OK && os_errno != 0)
+    if (code == CURLE_COULDNT_CONNECT && curl_easy_getinfo(t->easy, CURLINFO_OS_ERRNO, &os_errno) == CURLE_OK &&
+        os_errno != 0)
         why = dial_reason((int)os_errno);
     bool is_about_mail = strncmp(t->said, "RCPT", 4) == 0 || strncmp(t->said, "DATA", 4) == 0;
     bool is_final = t->refusal[0] == '5' && is_about_mail && strncmp(t->refusal, "530", 3) != 0;
@@ -99,7 +100,8 @@ static void end_delivered(struct transfer *t)
     for (size_t i = 0; i < c->n_to; i++)
         if ((t->refused & UINT32_C(1) << i) == 0)
             buf_printf(&to, "%s%s", to.len > 0 ? ", " : "", c->to[i]);
-    delivery_end(t->delivery, 0, t->refused != 0 ? "is the address right?" : "", "%s%s%s", buf_cstr(&to), t->refused != 0 ? "; but not to " : "", buf_cstr(&t->refusals));
+    delivery_end(t->delivery, 0, t->refused != 0 ? "is the address right?" : "", "%s%s%s", buf_cstr(&to),
+                 t->refused != 0 ? "; but not to " : "", buf_cstr(&t->refusals));
     buf_fini(&to);
 }
 
@@ -118,11 +120,12 @@ static void end_webhook(struct transfer *t)
     if (status >= 200 && status < 300)
         delivery_end(d, 0, "", "%s", host);
     else if (status == 400 || status == 413 || status == 415 || status == 422)
-        delivery_end(d, ERR_BADARG, "does it expect another format?", "%s: HTTP %ld%s%s", host, status, colon, t->refusal);
+        delivery_end(d, ERR_BADARG, "does it expect another format?", "%s: HTTP %ld%s%s", host, status, colon,
+                     t->refusal);
     else
         delivery_end(d, ERR_IO,
-                     status == 401 || status == 403 ? "it wants another user, password or secret"
-                     : status == 404                ? "url should name another path"
+                     status == 401 || status == 403  ? "it wants another user, password or secret"
+                     : status == 404                 ? "url should name another path"
                      : status >= 300 && status < 400 ? "url should name where this leads to"
                                                      : "",
                      "%s: HTTP %ld%s%s", host, status, colon, t->refusal);
@@ -229,7 +232,8 @@ static bool set_common(struct transfer *t)
            curl_easy_setopt(e, CURLOPT_NOSIGNAL, 1L) == CURLE_OK &&
            curl_easy_setopt(e, CURLOPT_QUICK_EXIT, 1L) == CURLE_OK && /* as for probes: no wait for a look-up */
            curl_easy_setopt(e, CURLOPT_PROXY, "") == CURLE_OK &&
-           curl_easy_setopt(e, CURLOPT_CAINFO, NULL) == CURLE_OK && curl_easy_setopt(e, CURLOPT_CAPATH, NULL) == CURLE_OK &&
+           curl_easy_setopt(e, CURLOPT_CAINFO, NULL) == CURLE_OK &&
+           curl_easy_setopt(e, CURLOPT_CAPATH, NULL) == CURLE_OK &&
            curl_easy_setopt(e, CURLOPT_SSL_CTX_FUNCTION, lend_trust) == CURLE_OK &&
            curl_easy_setopt(e, CURLOPT_SSL_CTX_DATA, n->trust != NULL ? n->trust : n->system) == CURLE_OK &&
            curl_easy_setopt(e, CURLOPT_CONNECTTIMEOUT_MS, CONNECT_MS) == CURLE_OK &&
@@ -249,8 +253,9 @@ static bool set_mail(struct transfer *t)
     char host[CONFIG_HOST_MAX + 1], url[CONFIG_HOST_MAX + 16];
     host_of(c, host);
     const char *port = strrchr(host, ':');
-    bool is_secure = c->server != NULL && (strncmp(c->server, "smtps://", 8) == 0 ||
-                                           (port != NULL && strcmp(port, SECURE_PORT) == 0 && strncmp(c->server, "smtp://", 7) != 0));
+    bool is_secure = c->server != NULL &&
+                     (strncmp(c->server, "smtps://", 8) == 0 ||
+                      (port != NULL && strcmp(port, SECURE_PORT) == 0 && strncmp(c->server, "smtp://", 7) != 0));
     (void)snprintf(url, sizeof(url), "%s://%s", is_secure ? "smtps" : "smtp", host);
     bool is_near = is_this_host(host);
     long tls = !c->has_tls ? CURLUSESSL_NONE : is_near ? CURLUSESSL_TRY : CURLUSESSL_ALL;
@@ -318,11 +323,12 @@ static bool set_webhook(struct transfer *t)
     const struct buf *body = &t->delivery->body;
     char id[64];
     (void)snprintf(id, sizeof(id), "X-Rollcall-Id: %s", t->delivery->id);
-    return set_url(t) && add_header(t, "Content-Type: application/json") && add_header(t, "Expect:") && add_header(t, id) &&
-           (c->secret == NULL || add_signature(t, c->secret)) &&
+    return set_url(t) && add_header(t, "Content-Type: application/json") && add_header(t, "Expect:") &&
+           add_header(t, id) && (c->secret == NULL || add_signature(t, c->secret)) &&
            (c->password == NULL || c->user != NULL || add_token(t, c->password)) &&
            curl_easy_setopt(t->easy, CURLOPT_PROTOCOLS_STR, "http,https") == CURLE_OK &&
-           curl_easy_setopt(t->easy, CURLOPT_PATH_AS_IS, 1L) == CURLE_OK && /* or it would not be found where it is to be hidden */
+           /* or it would not be found where it is to be hidden */
+           curl_easy_setopt(t->easy, CURLOPT_PATH_AS_IS, 1L) == CURLE_OK &&
            curl_easy_setopt(t->easy, CURLOPT_HTTP_VERSION, CURL_HTTP_VERSION_1_1) == CURLE_OK &&
            curl_easy_setopt(t->easy, CURLOPT_USERAGENT, PACKAGE_NAME "/" PACKAGE_VERSION) == CURLE_OK &&
            (c->user == NULL || (curl_easy_setopt(t->easy, CURLOPT_USERNAME, c->user) == CURLE_OK &&
@@ -330,7 +336,8 @@ static bool set_webhook(struct transfer *t)
            curl_easy_setopt(t->easy, CURLOPT_HTTPHEADER, t->headers) == CURLE_OK &&
            curl_easy_setopt(t->easy, CURLOPT_POSTFIELDSIZE_LARGE, (curl_off_t)body->len) == CURLE_OK &&
            curl_easy_setopt(t->easy, CURLOPT_POSTFIELDS, body->data) == CURLE_OK &&
-           curl_easy_setopt(t->easy, CURLOPT_CUSTOMREQUEST, c->format == CONFIG_FORMAT_MATRIX ? "PUT" : NULL) == CURLE_OK;
+           curl_easy_setopt(t->easy, CURLOPT_CUSTOMREQUEST, c->format == CONFIG_FORMAT_MATRIX ? "PUT" : NULL) ==
+               CURLE_OK;
 }
 
 int transfer_start(struct delivery *d)

@@ -1,5 +1,5 @@
-/* Shared by notifier_transfer.c, which connects, and sends webhooks, notifier_smtp.c, which sends mail, and notifier_said.c, which listens.
- * Nobody else includes this. */
+/* Shared by notifier_transfer.c, which connects, and sends webhooks, notifier_smtp.c, which sends mail, and
+ * notifier_said.c, which listens. Nobody else includes this. */
 #ifndef IO_NOTIFIER_TRANSFER_H
 #define IO_NOTIFIER_TRANSFER_H
 
@@ -26,9 +26,9 @@ struct transfer {
     struct smtp smtp;
     struct curl_slist *headers;
     int sockets[SOCKETS_MAX]; /* open ones; -1: none */
-    bool is_running;       /* it is part of the loop */
-    bool is_logging_in;    /* what is said is a secret */
-    size_t received;       /* bytes of the body, or of the replies to a mail */
+    bool is_running;          /* it is part of the loop */
+    bool is_logging_in;       /* what is said is a secret */
+    size_t received;          /* bytes of the body, or of the replies to a mail */
     char error[CURL_ERROR_SIZE];
     char said[REPLY_MAX];    /* the newest command to a mail server */
     char refusal[REPLY_MAX]; /* its newest reply that was one; in the end the first line of a web server's answer */

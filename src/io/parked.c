@@ -45,9 +45,8 @@ int parked_new(struct answer_reader *reader, struct io_counters *counters, const
                struct forwarder *forwarder, struct parked **out)
 {
     struct parked *p = calloc(1, sizeof(*p));
-    if (p == NULL) {
+    if (p == NULL)
         return ERR_NOMEM;
-    }
     p->reader = reader;
     p->counters = counters;
     p->cookies = cookies;
@@ -76,9 +75,8 @@ static struct parked_query *ring_push(struct parked *p, uint16_t size)
         p->wrap = p->end;
         p->end = 0;
     }
-    if (size > (p->is_wrapped ? p->first : PARKED_BYTES) - p->end) {
+    if (size > (p->is_wrapped ? p->first : PARKED_BYTES) - p->end)
         return NULL;
-    }
     struct parked_query *q = (void *)&p->ring[p->end];
     q->size = size;
     p->end += size;
@@ -99,9 +97,8 @@ static void ring_pop(struct parked *p)
         p->first = 0;
         p->is_wrapped = false;
     }
-    if (p->n == 0) {
+    if (p->n == 0)
         p->first = p->end = 0; /* so that the end of the ring is memory for bursts only */
-    }
 }
 
 /* ── queries ── */
@@ -115,9 +112,8 @@ static void park(struct parked *p, int fd, const struct msghdr *h, const struct 
     size = (size + _Alignof(struct parked_query) - 1) & ~(_Alignof(struct parked_query) - 1);
     struct parked_query *q = item->is_wanted ? ring_push(p, (uint16_t)size) : NULL;
     counter_add(q != NULL ? &p->counters->udp_parked : &p->counters->udp_parked_dropped, 1);
-    if (q == NULL) {
+    if (q == NULL)
         return;
-    }
     q->fd = fd;
     q->wanted = answer_reader_posted(p->reader);
     q->len = (uint16_t)item->again;
@@ -125,9 +121,8 @@ static void park(struct parked *p, int fd, const struct msghdr *h, const struct 
     q->for_outside = item->for_outside;
     q->control_len = (uint8_t)control_len;
     q->peer_len = (uint8_t)h->msg_namelen;
-    if (control_len > 0) {
+    if (control_len > 0)
         memcpy(q->data, h->msg_control, control_len);
-    }
     memcpy(q->data + control_len, h->msg_name, h->msg_namelen);
     memcpy(q->data + control_len + h->msg_namelen, item->packet, item->again);
 }
@@ -140,7 +135,8 @@ void parked_add(struct parked *p, int fd, const struct msghdr *h, const struct a
 static void ask_again(struct parked *p, struct parked_query *q)
 {
     struct answer_request rq = {.now_ms = clock_mono_ms(), .round = q->round};
-    struct answer_item item = {.packet = p->packet, .len = q->len, .cap = sizeof(p->packet), .for_outside = q->for_outside};
+    struct answer_item item = {
+        .packet = p->packet, .len = q->len, .cap = sizeof(p->packet), .for_outside = q->for_outside};
     struct iovec iov = {.iov_base = p->packet};
     struct msghdr h = {.msg_name = q->data + q->control_len,
                        .msg_namelen = q->peer_len,
@@ -155,12 +151,10 @@ static void ask_again(struct parked *p, struct parked_query *q)
         park(p, q->fd, &h, &item, q->round + 1);
         return;
     }
-    if (item.outside > 0) {
+    if (item.outside > 0)
         forwarder_ask(p->forwarder, q->fd, &h, &item, rq.now_ms);
-    }
-    if (item.len == 0) {
+    if (item.len == 0)
         return; /* the forwarder answers */
-    }
     iov.iov_len = item.len;
     bool is_sent = sendmsg(q->fd, &h, MSG_DONTWAIT) >= 0; /* else the client asks again */
     counter_add(is_sent ? &p->counters->udp_answered : &p->counters->udp_send_errors, 1);
@@ -170,9 +164,8 @@ bool parked_run(struct parked *p)
 {
     uint32_t served = answer_reader_served(p->reader);
     for (int n = 0; p->n > 0 && answer_is_served(ring_first(p)->wanted, served); n++) {
-        if (n == PARKED_RUN) {
+        if (n == PARKED_RUN)
             return true;
-        }
         ask_again(p, ring_first(p));
         ring_pop(p);
     }

@@ -50,19 +50,15 @@ int privileges_drop(const char *user, struct err *e)
 {
     const struct passwd *pw;
     int rc = find(user, &pw, e);
-    if (rc != 0) {
+    if (rc != 0)
         return rc;
-    }
-    if (pw->pw_uid == geteuid() && pw->pw_uid == getuid()) {
+    if (pw->pw_uid == geteuid() && pw->pw_uid == getuid())
         return 0;
-    }
     if (initgroups(pw->pw_name, pw->pw_gid) != 0 || setresgid(pw->pw_gid, pw->pw_gid, pw->pw_gid) != 0 ||
-        setresuid(pw->pw_uid, pw->pw_uid, pw->pw_uid) != 0) {
+        setresuid(pw->pw_uid, pw->pw_uid, pw->pw_uid) != 0)
         return err_set(e, ERR_IO, "[server] user: cannot become \"%s\": %s; only root can", user, strerror(errno));
-    }
-    if (pw->pw_uid != 0 && setuid(0) == 0) {
+    if (pw->pw_uid != 0 && setuid(0) == 0)
         return err_set(e, ERR_IO, "[server] user: could become root again after becoming \"%s\"", user);
-    }
     return 0;
 }
 
@@ -70,27 +66,23 @@ int privileges_seal(struct err *e)
 {
     struct __user_cap_header_struct self = {.version = _LINUX_CAPABILITY_VERSION_3};
     const struct __user_cap_data_struct none[_LINUX_CAPABILITY_U32S_3] = {{0}};
-    if (prctl(PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0) != 0 || (geteuid() != 0 && syscall(SYS_capset, &self, none) != 0)) {
+    if (prctl(PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0) != 0 || (geteuid() != 0 && syscall(SYS_capset, &self, none) != 0))
         return err_set(e, ERR_IO, "cannot give up capabilities: %s", strerror(errno));
-    }
     return 0;
 }
 
 uint64_t privileges_raise_files(uint64_t wanted)
 {
     struct rlimit limit;
-    if (getrlimit(RLIMIT_NOFILE, &limit) != 0) {
+    if (getrlimit(RLIMIT_NOFILE, &limit) != 0)
         return 0;
-    }
     struct rlimit raised = limit;
-    if (limit.rlim_cur < wanted) {
+    if (limit.rlim_cur < wanted)
         raised.rlim_cur = limit.rlim_max < wanted ? limit.rlim_max : wanted;
-    }
     if (raised.rlim_max < wanted) {
         struct rlimit root = {.rlim_cur = wanted, .rlim_max = wanted}; /* only root may */
-        if (setrlimit(RLIMIT_NOFILE, &root) == 0) {
+        if (setrlimit(RLIMIT_NOFILE, &root) == 0)
             return wanted;
-        }
     }
     return setrlimit(RLIMIT_NOFILE, &raised) == 0 ? raised.rlim_cur : limit.rlim_cur;
 }

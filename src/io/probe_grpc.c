@@ -29,8 +29,8 @@ enum { SERVING = 1, NOT_SERVING = 2, SERVICE_UNKNOWN = 3 };
 struct probe_grpc {
     struct ev_loop *loop;
     char *ca_file;
-    struct tls *tls[2]; /* by is_insecure; NULL until the first probe that needs it: to read all trusted certificates
-                           takes 10 ms */
+    /* by is_insecure; NULL until the first probe that needs it: to read all trusted certificates takes 10 ms */
+    struct tls *tls[2];
     struct list running;
     struct lookups *lookups;
     probe_done_fn *done;

@@ -3,14 +3,14 @@
  * Why through libcurl: it resolves, connects, speaks TLS and keeps connections, all without blocking. A tcp probe is a
  * transfer that ends when it is connected (CONNECT_ONLY), so that both kinds have one path.
  *
- * The happy path: a handle from the pool (or a new one) is set up and added to the loop; the body is read and dropped, so
- * that the connection can be kept for the next probe; the status decides.
+ * The happy path: a handle from the pool (or a new one) is set up and added to the loop; the body is read and dropped,
+ * so that the connection can be kept for the next probe; the status decides.
  *
- * What can go wrong: everything that can be wrong with the other side is a critical result with a text that names it. What
- * is wrong on this side (no descriptors, no ports, no memory) is CHECK_NONE: it must not take healthy instances out of
- * service. A kept connection that turns out to be dead says nothing either: libcurl asks again on a new one. A body without
- * end is cut at BODY_MAX, and the status it came with decides. The body is never shown: whoever may register a check could
- * otherwise read pages that only this host can reach. */
+ * What can go wrong: everything that can be wrong with the other side is a critical result with a text that names it.
+ * What is wrong on this side (no descriptors, no ports, no memory) is CHECK_NONE: it must not take healthy instances
+ * out of service. A kept connection that turns out to be dead says nothing either: libcurl asks again on a new one. A
+ * body without end is cut at BODY_MAX, and the status it came with decides. The body is never shown: whoever may
+ * register a check could otherwise read pages that only this host can reach. */
 #include "config.h" /* _GNU_SOURCE */
 #include "io/probe_net.h"
 
@@ -27,24 +27,24 @@
 #include "io/curl_loop.h"
 #include "io/lookups.h"
 
-#define BODY_MAX        (64 * 1024)
-#define SHARDS          64 /* curl loops, by target: see shard_of */
-#define RICH_SHARDS     8  /* of them, those for https and for names */
-#define SHARD_KEPT_MIN  8  /* idle connections that each keeps at least */
-#define POOL_MAX        128 /* idle handles kept */
-#define CA_KEPT_S       3600L /* then the file of trusted certificates is read again */
-#define NAMES_KEPT_S    60L   /* then a name is resolved again */
-#define URL_MAX         (CHECK_HOST_MAX + CHECK_PATH_MAX + 32)
+#define BODY_MAX       (64 * 1024)
+#define SHARDS         64    /* curl loops, by target: see shard_of */
+#define RICH_SHARDS    8     /* of them, those for https and for names */
+#define SHARD_KEPT_MIN 8     /* idle connections that each keeps at least */
+#define POOL_MAX       128   /* idle handles kept */
+#define CA_KEPT_S      3600L /* then the file of trusted certificates is read again */
+#define NAMES_KEPT_S   60L   /* then a name is resolved again */
+#define URL_MAX        (CHECK_HOST_MAX + CHECK_PATH_MAX + 32)
 
 struct transfer {
     struct list link; /* in net->running or net->idle */
     CURL *easy;
     struct curl_slist *address; /* that it connects to, if not the one of its URL */
-    struct curl_loop *loop; /* that it runs in */
+    struct curl_loop *loop;     /* that it runs in */
     uint64_t probe;
     const struct check_spec *spec;
     size_t body_len;
-    int open_errno; /* no socket could be had; curl does not tell */
+    int open_errno;            /* no socket could be had; curl does not tell */
     char why[CURL_ERROR_SIZE]; /* libcurl's own words about a failure */
 };
 
@@ -82,7 +82,8 @@ static void explain(const struct transfer *t, CURLcode code, long os_errno, char
         snprintf(out, cap, "cannot resolve %s", t->spec->host);
     } else if (code == CURLE_GOT_NOTHING) {
         snprintf(out, cap, "connection closed without an answer");
-    } else if (os_errno != 0 && (code == CURLE_COULDNT_CONNECT || code == CURLE_RECV_ERROR || code == CURLE_SEND_ERROR)) {
+    } else if (os_errno != 0 &&
+               (code == CURLE_COULDNT_CONNECT || code == CURLE_RECV_ERROR || code == CURLE_SEND_ERROR)) {
         const char *text = strerrordesc_np((int)os_errno);
         snprintf(out, cap, "%s", text != NULL ? text : "cannot connect");
         if (out[0] >= 'A' && out[0] <= 'Z' && out[1] >= 'a')
@@ -188,8 +189,8 @@ static bool set_common(const struct probe_net *n, struct transfer *t)
                   /* An empty proxy also keeps out the one of the environment. */
                   curl_easy_setopt(e, CURLOPT_PROXY, "") == CURLE_OK &&
                   curl_easy_setopt(e, CURLOPT_USERAGENT, PACKAGE_NAME "/" PACKAGE_VERSION) == CURLE_OK &&
-                  /* With a CAPATH libcurl reads all certificates again for each connection: 14 ms of this thread. A file
-                   * is kept. */
+                  /* With a CAPATH libcurl reads all certificates again for each connection: 14 ms of this thread. A
+                   * file is kept. */
                   curl_easy_setopt(e, CURLOPT_CAPATH, NULL) == CURLE_OK &&
                   curl_easy_setopt(e, CURLOPT_CA_CACHE_TIMEOUT, CA_KEPT_S) == CURLE_OK;
     if (is_set && n->ca_file != NULL)
@@ -241,10 +242,10 @@ static bool set_address(struct transfer *t, const struct probe_job *job)
     return curl_easy_setopt(t->easy, CURLOPT_CONNECT_TO, t->address) == CURLE_OK;
 }
 
-/* libcurl 7.88 looks at every connection it keeps once a second, again for each that died, and for each transfer at every
- * address it remembers. With ten thousand targets in one place a probe costs a millisecond, and their common death minutes.
- * So the targets are spread over many small places, which remember no addresses. What must be remembered, trusted
- * certificates and the addresses of names, has few places of its own. ERR_NOMEM. */
+/* libcurl 7.88 looks at every connection it keeps once a second, again for each that died, and for each transfer at
+ * every address it remembers. With ten thousand targets in one place a probe costs a millisecond, and their common
+ * death minutes. So the targets are spread over many small places, which remember no addresses. What must be
+ * remembered, trusted certificates and the addresses of names, has few places of its own. ERR_NOMEM. */
 static int shard_of(struct probe_net *n, const struct probe_job *job, const char *host, unsigned port,
                     struct curl_loop **out)
 {

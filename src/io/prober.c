@@ -1,7 +1,7 @@
 /* Hands each probe to the part that can make it.
  *
- * The happy path is a switch over the type. A check that names a script which is not configured (any more) is critical with
- * a text that says so; since results come from the loop only, it waits in `answers` for a timer of 0 s.
+ * The happy path is a switch over the type. A check that names a script which is not configured (any more) is critical
+ * with a text that says so; since results come from the loop only, it waits in `answers` for a timer of 0 s.
  *
  * What can go wrong: nothing of its own; the parts say. */
 #include "io/prober.h"
@@ -71,8 +71,10 @@ static bool needs_name(const struct probe_job *job)
 {
     char text[ADDRESS_TEXT_MAX];
     uint8_t address[16];
-    const char *host = job->spec->host[0] != '\0' ? job->spec->host : description_target(job->desc, job->resolved, text);
-    return job->spec->type != CHECK_SCRIPT && inet_pton(AF_INET, host, address) != 1 && inet_pton(AF_INET6, host, address) != 1;
+    const char *host =
+        job->spec->host[0] != '\0' ? job->spec->host : description_target(job->desc, job->resolved, text);
+    return job->spec->type != CHECK_SCRIPT && inet_pton(AF_INET, host, address) != 1 &&
+           inet_pton(AF_INET6, host, address) != 1;
 }
 
 int prober_start(struct prober *p, const struct probe_job *job, struct err *e)

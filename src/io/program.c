@@ -1,14 +1,15 @@
 /* Runs programs.
  *
- * The happy path: pipe, fork, exec. The parent watches the pipe (its beginning kept, the rest read and dropped) and a pidfd,
- * which becomes readable when the program ends; then what is left of its group is killed, the child reaped, the result given.
- * A pidfd rather than SIGCHLD, because it belongs to one child and needs no signal handler. What the program reads lies in
- * memory, as a file: nobody waits for it to read.
+ * The happy path: pipe, fork, exec. The parent watches the pipe (its beginning kept, the rest read and dropped) and a
+ * pidfd, which becomes readable when the program ends; then what is left of its group is killed, the child reaped, the
+ * result given. A pidfd rather than SIGCHLD, because it belongs to one child and needs no signal handler. What the
+ * program reads lies in memory, as a file: nobody waits for it to read.
  *
- * What can go wrong: it takes too long (group killed, the result given at once, reaped when the kernel lets go of it: a process that
- * hangs in the kernel must not hide the timeout; at most DYING_MAX of those, then no program is started). It writes without
- * end (killed after output_max bytes). It leaves children behind that hold the pipe (the end of the program counts, not the
- * end of the pipe). exec fails (the child writes why to the pipe and exits 127). No process or descriptor (ERR_IO). */
+ * What can go wrong: it takes too long (group killed, the result given at once, reaped when the kernel lets go of it: a
+ * process that hangs in the kernel must not hide the timeout; at most DYING_MAX of those, then no program is started).
+ * It writes without end (killed after output_max bytes). It leaves children behind that hold the pipe (the end of the
+ * program counts, not the end of the pipe). exec fails (the child writes why to the pipe and exits 127). No process or
+ * descriptor (ERR_IO). */
 #include "config.h" /* _GNU_SOURCE */
 #include "io/program.h"
 
@@ -28,11 +29,11 @@
 #include "base/list.h"
 #include "io/program_child.h"
 
-#define DYING_MAX  64
-#define KEPT_MAX   2048 /* bytes of output kept */
-#define SHOWN_MAX  256  /* of those, in one line */
-#define READ_SIZE  4096
-#define REAP_MS    200 /* at the end of the server: how long a killed program may take to go */
+#define DYING_MAX 64
+#define KEPT_MAX  2048 /* bytes of output kept */
+#define SHOWN_MAX 256  /* of those, in one line */
+#define READ_SIZE 4096
+#define REAP_MS   200 /* at the end of the server: how long a killed program may take to go */
 
 struct job {
     struct list link; /* in runner->running or runner->dying */

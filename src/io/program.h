@@ -1,5 +1,5 @@
-/* Programs as child processes: without a shell, in a process group of their own that is killed as a whole when their time is
- * over and when they have ended. For checks and for those who are notified. */
+/* Programs as child processes: without a shell, in a process group of their own that is killed as a whole when their
+ * time is over and when they have ended. For checks and for those who are notified. */
 #ifndef IO_PROGRAM_H
 #define IO_PROGRAM_H
 
@@ -21,7 +21,8 @@ struct program_result {
 /* `how`, then the first line of the output, if any, without what a terminal could stumble over. Returns out. */
 char *program_describe(const struct program_result *r, char *out, size_t cap);
 
-/* Once for each program that was started, from the loop. `r` is valid during the call; programs may be started from within. */
+/* Once for each program that was started, from the loop. `r` is valid during the call; programs may be started from
+ * within. */
 typedef void program_done_fn(void *arg, uint64_t number, const struct program_result *r);
 
 struct program_job {

@@ -1,10 +1,10 @@
 /* The child's side of a program: from fork to exec.
  *
- * Why its own file: everything in here runs in a copy of a threaded process, where another thread may have held any lock
- * at the moment of the fork. So: system calls only, no allocation, no stdio.
+ * Why its own file: everything in here runs in a copy of a threaded process, where another thread may have held any
+ * lock at the moment of the fork. So: system calls only, no allocation, no stdio.
  *
- * The happy path is the order in `child`: descriptors first, so that a failure can be told; then the group; the user for good
- * (groups, group, user, because each step needs the right that the last one gives up); the signals; exec.
+ * The happy path is the order in `child`: descriptors first, so that a failure can be told; then the group; the user
+ * for good (groups, group, user, because each step needs the right that the last one gives up); the signals; exec.
  *
  * What can go wrong: any of these calls. The child says which and exits 127, as shells do. */
 #include "config.h" /* _GNU_SOURCE */

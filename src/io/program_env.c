@@ -1,7 +1,8 @@
 /* The environment of a program, made before the fork, because a child of a threaded process may not allocate.
  *
- * The happy path: every variable is appended to one buffer, NUL-terminated; then the pointers are laid out in front of a copy
- * of it. What can go wrong: memory; and names: a key of the metadata that is not a plain word makes no variable. */
+ * The happy path: every variable is appended to one buffer, NUL-terminated; then the pointers are laid out in front of
+ * a copy of it. What can go wrong: memory; and names: a key of the metadata that is not a plain word makes no
+ * variable. */
 #include "io/program_env.h"
 
 #include <arpa/inet.h>

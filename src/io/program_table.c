@@ -1,7 +1,7 @@
 /* Programs made ready to run: the command split, the user looked up.
  *
- * Why apart from running them: all that can be slow or wrong is found at start and at a reload, where an administrator reads
- * the error, and nothing is left to do between fork and exec but system calls.
+ * Why apart from running them: all that can be slow or wrong is found at start and at a reload, where an administrator
+ * reads the error, and nothing is left to do between fork and exec but system calls.
  *
  * What can go wrong: an unknown user, or one that this process has no right to become. Both are errors of the
  * configuration: a check that silently ran as another user would be worse than none. */

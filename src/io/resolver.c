@@ -293,9 +293,12 @@ static bool has_servers(ares_channel ares)
 
 static void begin(struct resolver *r, struct host *host)
 {
-    static const struct ares_addrinfo_hints
-        v4 = {.ai_flags = ARES_AI_NOSORT, .ai_family = AF_INET, .ai_socktype = SOCK_STREAM},
-        v6 = {.ai_flags = ARES_AI_NOSORT, .ai_family = AF_INET6, .ai_socktype = SOCK_STREAM};
+    static const struct ares_addrinfo_hints v4 = {.ai_flags = ARES_AI_NOSORT,
+                                                  .ai_family = AF_INET,
+                                                  .ai_socktype = SOCK_STREAM},
+                                            v6 = {.ai_flags = ARES_AI_NOSORT,
+                                                  .ai_family = AF_INET6,
+                                                  .ai_socktype = SOCK_STREAM};
     struct lookup *l = calloc(1, sizeof(*l));
     ares_channel ares = NULL;
     if (l == NULL) {

@@ -97,9 +97,8 @@ static char *call_names[CALLS_MAX]; /* a signal handler cannot ask for them */
 
 static void find_names(void)
 {
-    for (int i = 0; i < CALLS_MAX; i++) {
+    for (int i = 0; i < CALLS_MAX; i++)
         call_names[i] = seccomp_syscall_resolve_num_arch(seccomp_arch_native(), i);
-    }
 }
 
 /* The signal comes from the refused call itself, so the log can be written to: nobody was interrupted in the middle of
@@ -164,16 +163,14 @@ static int refuse_what_is_hostile(scmp_filter_ctx filter, uint32_t action)
 static int load(scmp_filter_ctx filter, bool is_logged)
 {
     int rc = seccomp_attr_set(filter, SCMP_FLTATR_CTL_TSYNC, 1);
-    if (rc == 0) {
+    if (rc == 0)
         rc = seccomp_attr_set(filter, SCMP_FLTATR_CTL_LOG, is_logged); /* in the kernel's log */
-    }
     if (rc == 0) {
         /* Linux before 5.16 slows a filtered process down, lest it guess its own memory. It may read that anyway. */
         rc = seccomp_attr_set(filter, SCMP_FLTATR_CTL_SSB, 1);
     }
-    if (rc == 0) {
+    if (rc == 0)
         rc = seccomp_attr_set(filter, SCMP_FLTATR_CTL_OPTIMIZE, 2); /* a tree: the table is long */
-    }
     return rc == 0 ? seccomp_load(filter) : rc;
 }
 
@@ -182,13 +179,11 @@ static int load(scmp_filter_ctx filter, bool is_logged)
 static int do_without_clone3(void)
 {
     scmp_filter_ctx filter = seccomp_init(SCMP_ACT_ALLOW);
-    if (filter == NULL) {
+    if (filter == NULL)
         return -ENOMEM;
-    }
     int rc = seccomp_rule_add(filter, SCMP_ACT_ERRNO(ENOSYS), SCMP_SYS(clone3), 0);
-    if (rc == 0) {
+    if (rc == 0)
         rc = load(filter, false);
-    }
     seccomp_release(filter);
     return rc;
 }
@@ -197,16 +192,13 @@ static int filter_calls(const struct sandbox_options *o)
 {
     const uint32_t refuse = o->is_strict ? SCMP_ACT_TRAP : SCMP_ACT_ERRNO(ENOSYS);
     scmp_filter_ctx filter = seccomp_init(o->runs_programs ? SCMP_ACT_ALLOW : refuse);
-    if (filter == NULL) {
+    if (filter == NULL)
         return -ENOMEM;
-    }
     int rc = o->runs_programs ? refuse_what_is_hostile(filter, refuse) : allow_what_is_needed(filter);
-    if (rc == 0 && o->is_strict) {
+    if (rc == 0 && o->is_strict)
         rc = watch_refused();
-    }
-    if (rc == 0) {
+    if (rc == 0)
         rc = load(filter, true);
-    }
     seccomp_release(filter);
     return rc;
 }
@@ -214,9 +206,8 @@ static int filter_calls(const struct sandbox_options *o)
 static int load_filter(const struct sandbox_options *o, struct err *e)
 {
     int rc = do_without_clone3();
-    if (rc == 0) {
+    if (rc == 0)
         rc = filter_calls(o);
-    }
     return rc == 0 ? 0 : err_set(e, ERR_IO, "cannot filter system calls: %s", strerror(-rc));
 }
 #else

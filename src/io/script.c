@@ -1,4 +1,5 @@
-/* Runs the scripts of checks: what the instance says of itself becomes the environment, and the end of the program a result. */
+/* Runs the scripts of checks: what the instance says of itself becomes the environment, and the end of the program a
+ * result. */
 #include "io/script.h"
 
 #include <stdlib.h>

@@ -12,6 +12,7 @@ int script_runner_new(struct ev_loop *loop, probe_done_fn *done, void *arg, stru
 /* Kills what runs. NULL is allowed. */
 void script_runner_free(struct script_runner *r);
 /* As prober_start, for CHECK_SCRIPT. `s` is needed during the call only. ERR_NOMEM, ERR_IO. */
-int script_start(struct script_runner *r, const struct program *s, const struct probe_job *job, struct err *e) MUST_CHECK;
+int script_start(struct script_runner *r, const struct program *s, const struct probe_job *job,
+                 struct err *e) MUST_CHECK;
 
 #endif

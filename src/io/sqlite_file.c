@@ -1,11 +1,12 @@
 /* The store's file: SQLite in WAL mode, each commit on disk before it counts.
  *
- * The happy path: the lock file is taken, the database opened, looked at before anything is written, brought up to the schema,
- * and, once it is read, marked as in use. Then groups of writes come, each one transaction with one fsync.
+ * The happy path: the lock file is taken, the database opened, looked at before anything is written, brought up to the
+ * schema, and, once it is read, marked as in use. Then groups of writes come, each one transaction with one fsync.
  *
- * What can go wrong: everything that files can; sqlite_explain says it. A transaction that fails is rolled back and has changed
- * nothing; the next one writes over what may be left of it in the log. SQLite would not notice that somebody removed or replaced
- * the file of a running server, and go on writing to what no name leads to: so each commit looks. */
+ * What can go wrong: everything that files can; sqlite_explain says it. A transaction that fails is rolled back and has
+ * changed nothing; the next one writes over what may be left of it in the log. SQLite would not notice that somebody
+ * removed or replaced the file of a running server, and go on writing to what no name leads to: so each commit
+ * looks. */
 #include "config.h" /* _GNU_SOURCE */
 
 #include "io/sqlite_file.h"
@@ -31,14 +32,28 @@
 #define BOOT_ID_MAX    40
 #define HOLDS_SPARE    1024 /* that may be over before they are looked for */
 
-enum statement { S_PUT, S_DELETE, S_STATE, S_HOLD, S_UNHOLD, S_NOTE, S_FORGET, S_KEEP, S_UNKEEP,
-                 S_MARK, S_BEGIN, S_COMMIT, S_ROLLBACK, N_STATEMENTS };
+enum statement {
+    S_PUT,
+    S_DELETE,
+    S_STATE,
+    S_HOLD,
+    S_UNHOLD,
+    S_NOTE,
+    S_FORGET,
+    S_KEEP,
+    S_UNKEEP,
+    S_MARK,
+    S_BEGIN,
+    S_COMMIT,
+    S_ROLLBACK,
+    N_STATEMENTS
+};
 
 static const char *const statement_sql[N_STATEMENTS] = {
     [S_PUT] = "INSERT INTO instance (service, id, address, port, weight, priority, lease_ms, state, draining, more) "
-              "VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9, ?10) ON CONFLICT (" SQL_NAME ") "
-              "DO UPDATE SET service = ?1, id = ?2, address = ?3, port = ?4, weight = ?5, priority = ?6, lease_ms = ?7, "
-              "state = ?8, draining = ?9, more = ?10",
+              "VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9, ?10) ON CONFLICT (" SQL_NAME
+              ") DO UPDATE SET service = ?1, id = ?2, address = ?3, port = ?4, weight = ?5, priority = ?6, lease_ms = "
+              "?7, state = ?8, draining = ?9, more = ?10",
     [S_DELETE] = "DELETE FROM instance" SQL_WHERE_NAMED,
     [S_STATE] = "UPDATE instance SET state = ?3, draining = ?4" SQL_WHERE_NAMED,
     [S_HOLD] = "INSERT OR REPLACE INTO hold (service, id, until_ms) VALUES (?1, ?2, ?3)",
@@ -47,8 +62,8 @@ static const char *const statement_sql[N_STATEMENTS] = {
     [S_FORGET] = "DELETE FROM placed" SQL_WHERE_NAMED,
     [S_KEEP] = "INSERT OR REPLACE INTO kept (key, value) VALUES (?1, ?2)",
     [S_UNKEEP] = "DELETE FROM kept WHERE key = ?1",
-    [S_MARK] = ("INSERT INTO server (id, alive_ms, boot_id, boot_ms, revision) VALUES (1, ?1, ?2, ?3, ?4) ON CONFLICT (id) "
-                "DO UPDATE SET alive_ms = ?1, boot_id = ?2, boot_ms = ?3, revision = ?4"),
+    [S_MARK] = ("INSERT INTO server (id, alive_ms, boot_id, boot_ms, revision) VALUES (1, ?1, ?2, ?3, ?4) ON CONFLICT "
+                "(id) DO UPDATE SET alive_ms = ?1, boot_id = ?2, boot_ms = ?3, revision = ?4"),
     [S_BEGIN] = "BEGIN IMMEDIATE",
     [S_COMMIT] = "COMMIT",
     [S_ROLLBACK] = "ROLLBACK",
@@ -61,11 +76,12 @@ struct sqlite_file {
     int lock_fd;
     dev_t device; /* of the file that was opened */
     ino_t inode;
-    uint64_t n_holds, n_new_holds; /* rows when those that are over were last deleted, and how many came since, at most */
-    bool is_in_use;      /* was read, or written to: from then on there is a sign of life */
-    uint64_t revision;   /* where the registry may begin */
-    uint64_t registry;   /* its id */
-    uint64_t away_ms;    /* likewise: since its last mark; UINT64_MAX: unknown */
+    /* rows when those that are over were last deleted, and how many came since, at most */
+    uint64_t n_holds, n_new_holds;
+    bool is_in_use;    /* was read, or written to: from then on there is a sign of life */
+    uint64_t revision; /* where the registry may begin */
+    uint64_t registry; /* its id */
+    uint64_t away_ms;  /* likewise: since its last mark; UINT64_MAX: unknown */
     char boot_id[BOOT_ID_MAX];
 };
 
@@ -85,7 +101,9 @@ static int explain_path(const char *path, struct err *e)
 {
     bool is_folder = errno == ENOENT || errno == EACCES || errno == ENOTDIR;
     return err_set(e, ERR_IO, "%s: %s%s", path, strerror(errno),
-                   is_folder ? "; the folder of [store] path must be there and belong to the server's user, with all that is in it: chown -R" : "");
+                   is_folder ? "; the folder of [store] path must be there and belong to the server's user, with all "
+                               "that is in it: chown -R"
+                             : "");
 }
 
 /* Where the file really is: two links to it must not be two locks. It is made if there is none, so that one that leads
@@ -121,10 +139,10 @@ static int take_lock(struct sqlite_file *f, struct err *e)
         bool is_taken = errno == EWOULDBLOCK;
         if (is_taken && read(f->lock_fd, holder, sizeof(holder) - 1) > 0)
             holder[strcspn(holder, "\n")] = '\0';
-        rc = is_taken
-                 ? err_set(e, ERR_UNAVAILABLE, "%s is in use by another server, process %s; give each server its own [store] path",
-                           f->path, holder)
-                 : err_set(e, ERR_IO, "%s: %s", path, strerror(errno));
+        rc = is_taken ? err_set(e, ERR_UNAVAILABLE,
+                                "%s is in use by another server, process %s; give each server its own [store] path",
+                                f->path, holder)
+                      : err_set(e, ERR_IO, "%s: %s", path, strerror(errno));
     } else {
         int n = snprintf(holder, sizeof(holder), "%ld\n", (long)getpid());
         if (ftruncate(f->lock_fd, 0) != 0 || write(f->lock_fd, holder, (size_t)n) != n)
@@ -213,7 +231,8 @@ static int use_wal(struct sqlite_file *f, struct err *e)
 static int prepare(struct sqlite_file *f, struct err *e)
 {
     for (size_t i = 0; i < N_STATEMENTS; i++)
-        if (sqlite3_prepare_v3(f->db, statement_sql[i], -1, SQLITE_PREPARE_PERSISTENT, &f->statements[i], NULL) != SQLITE_OK)
+        if (sqlite3_prepare_v3(f->db, statement_sql[i], -1, SQLITE_PREPARE_PERSISTENT, &f->statements[i], NULL) !=
+            SQLITE_OK)
             return explain(f, e);
     return 0;
 }
@@ -223,7 +242,8 @@ static int drop_old_holds(struct sqlite_file *f, struct err *e)
 {
     char sql[96];
     sqlite3_stmt *s;
-    (void)snprintf(sql, sizeof(sql), "DELETE FROM hold WHERE until_ms <= %llu", (unsigned long long)(clock_wall_us() / 1000));
+    (void)snprintf(sql, sizeof(sql), "DELETE FROM hold WHERE until_ms <= %llu",
+                   (unsigned long long)(clock_wall_us() / 1000));
     if (exec(f, sql) != SQLITE_OK)
         return explain(f, e);
     int rc = sqlite3_prepare_v2(f->db, "SELECT count(*) FROM hold", -1, &s, NULL);
@@ -246,8 +266,8 @@ static int open_database(struct sqlite_file *f, struct err *e)
     if (rc == 0)
         rc = use_wal(f, e);
     if (rc == 0 && exec(f, "PRAGMA cache_size = -" CACHE_KIB "; PRAGMA journal_size_limit = " WAL_KEEP
-                            "; PRAGMA synchronous = FULL; PRAGMA temp_store = MEMORY; PRAGMA trusted_schema = OFF"
-                            "; PRAGMA cell_size_check = ON") != SQLITE_OK)
+                           "; PRAGMA synchronous = FULL; PRAGMA temp_store = MEMORY; PRAGMA trusted_schema = OFF"
+                           "; PRAGMA cell_size_check = ON") != SQLITE_OK)
         rc = explain(f, e);
     return rc;
 }

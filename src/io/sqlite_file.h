@@ -57,9 +57,12 @@ int sqlite_file_load(struct sqlite_file *f, int (*each)(const struct store_recor
                      struct err *e) MUST_CHECK;
 /* See store_vtable.kept. */
 int sqlite_file_kept(struct sqlite_file *f, kept_visit *each, void *arg, struct err *e) MUST_CHECK;
-/* All writes of the list, and all values of `kept`, in one transaction that is on disk when it returns 0, or none of them. */
-int sqlite_file_commit(struct sqlite_file *f, const struct sqlite_write *writes, const struct kept *kept, struct err *e) MUST_CHECK;
-/* The sign of life, of a file in use: kill -9 leaves it, a power cut may take the last ones. `revision`: of the registry by now. */
+/* All writes of the list, and all values of `kept`, in one transaction that is on disk when it returns 0, or none of
+ * them. */
+int sqlite_file_commit(struct sqlite_file *f, const struct sqlite_write *writes, const struct kept *kept,
+                       struct err *e) MUST_CHECK;
+/* The sign of life, of a file in use: kill -9 leaves it, a power cut may take the last ones. `revision`: of the
+ * registry by now. */
 int sqlite_file_mark(struct sqlite_file *f, uint64_t revision, struct err *e) MUST_CHECK;
 
 #endif

@@ -1,7 +1,7 @@
 /* Rows into records, in the order in which the instances were registered.
  *
- * What can go wrong: people open the file and change it, so each value is validated as if it came from the network. A row
- * that is wrong ends the load with its name: what was acknowledged is not dropped in silence. */
+ * What can go wrong: people open the file and change it, so each value is validated as if it came from the network. A
+ * row that is wrong ends the load with its name: what was acknowledged is not dropped in silence. */
 #include "io/sqlite_rows.h"
 
 #include <stdio.h>
@@ -94,7 +94,8 @@ static int refuse_row(struct loader *l, const char *table, const struct store_re
     if (rc == ERR_NOMEM)
         return err_set(e, rc, "%s: out of memory", l->from->path);
     char why[ERR_TEXT_MAX];
-    (void)snprintf(why, sizeof(why), "%s", e != NULL && e->text[0] != '\0' ? e->text : "there is such a one already, or the name is none");
+    (void)snprintf(why, sizeof(why), "%s",
+                   e != NULL && e->text[0] != '\0' ? e->text : "there is such a one already, or the name is none");
     return err_set(e, ERR_FORMAT, "%s: mend or delete the %s \"%.62s\" of \"%.62s\": %s", l->from->path, table, rec->id,
                    rec->service, why);
 }
@@ -142,13 +143,13 @@ static int read_note(struct loader *l, struct store_record *rec, struct err *e)
     return read_state((const char *)sqlite3_column_text(l->row, 2), &rec->state, e);
 }
 
-int sqlite_rows_load(const struct sqlite_source *from, int (*each)(const struct store_record *rec, void *arg), void *arg,
-                     struct err *e)
+int sqlite_rows_load(const struct sqlite_source *from, int (*each)(const struct store_record *rec, void *arg),
+                     void *arg, struct err *e)
 {
     struct loader l = {.from = from};
     int rc = load_rows(&l, "instance",
-                       "SELECT service, id, address, port, weight, priority, lease_ms, state, draining, more FROM instance "
-                       "ORDER BY seq",
+                       "SELECT service, id, address, port, weight, priority, lease_ms, state, draining, more FROM "
+                       "instance ORDER BY seq",
                        read_instance, each, arg, e);
     if (rc == 0)
         rc = load_rows(&l, "hold", "SELECT service, id, until_ms FROM hold ORDER BY rowid", read_hold, each, arg, e);

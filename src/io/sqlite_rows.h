@@ -14,8 +14,8 @@ struct sqlite_source {
 };
 
 /* See store_vtable.load. */
-int sqlite_rows_load(const struct sqlite_source *from, int (*each)(const struct store_record *rec, void *arg), void *arg,
-                     struct err *e) MUST_CHECK;
+int sqlite_rows_load(const struct sqlite_source *from, int (*each)(const struct store_record *rec, void *arg),
+                     void *arg, struct err *e) MUST_CHECK;
 /* See store_vtable.kept. */
 int sqlite_rows_kept(const struct sqlite_source *from, kept_visit *each, void *arg, struct err *e) MUST_CHECK;
 

@@ -17,14 +17,14 @@ static const char *const steps[] = {
     "CREATE TABLE server (id INTEGER PRIMARY KEY CHECK (id = 1), alive_ms INTEGER NOT NULL, boot_id TEXT NOT NULL, "
     "boot_ms INTEGER NOT NULL, revision INTEGER NOT NULL) STRICT;"
     "CREATE TABLE instance (seq INTEGER PRIMARY KEY, service TEXT NOT NULL, id TEXT NOT NULL, address TEXT NOT NULL, "
-    "port INTEGER NOT NULL, weight INTEGER NOT NULL, priority INTEGER NOT NULL, lease_ms INTEGER NOT NULL, "
-    "state TEXT NOT NULL, draining INTEGER NOT NULL, more TEXT) STRICT;"
+    "port INTEGER NOT NULL, weight INTEGER NOT NULL, priority INTEGER NOT NULL, lease_ms INTEGER NOT NULL, state TEXT "
+    "NOT NULL, draining INTEGER NOT NULL, more TEXT) STRICT;"
     "CREATE UNIQUE INDEX instance_name ON instance (" SQL_NAME ");"
     "CREATE TABLE hold (service TEXT NOT NULL, id TEXT NOT NULL, until_ms INTEGER NOT NULL) STRICT;"
     "CREATE UNIQUE INDEX hold_name ON hold (" SQL_NAME ");",
     /* IF NOT EXISTS: it was part of the first step once */
-    "CREATE TABLE IF NOT EXISTS placed (service TEXT NOT NULL, id TEXT NOT NULL, state TEXT NOT NULL, draining INTEGER NOT NULL) "
-    "STRICT;"
+    "CREATE TABLE IF NOT EXISTS placed (service TEXT NOT NULL, id TEXT NOT NULL, state TEXT NOT NULL, draining INTEGER "
+    "NOT NULL) STRICT;"
     "CREATE UNIQUE INDEX IF NOT EXISTS placed_name ON placed (" SQL_NAME ");",
     "CREATE TABLE registry (id INTEGER NOT NULL) STRICT; INSERT INTO registry VALUES (random());",
     "CREATE TABLE kept (key TEXT PRIMARY KEY, value BLOB NOT NULL) STRICT;",
@@ -34,7 +34,8 @@ static const char *const steps[] = {
 static int damaged(const char *path, const char *what, struct err *e)
 {
     return err_set(e, ERR_FORMAT,
-                   "%s is damaged (%.60s); `sqlite3 %s .recover` may save what it holds; without the file the registry begins empty",
+                   "%s is damaged (%.60s); `sqlite3 %s .recover` may save what it holds; without the file the registry "
+                   "begins empty",
                    path, what, path);
 }
 
@@ -67,7 +68,8 @@ int sqlite_explain(sqlite3 *db, const char *path, struct err *e)
     case SQLITE_READONLY:
         return err_set(e, ERR_IO, "%s: it, or its folder, may not be written (%s)", path, what);
     case SQLITE_CANTOPEN:
-        return err_set(e, ERR_IO, "%s cannot be opened; it should be a file that the server's user may read and write", path);
+        return err_set(e, ERR_IO, "%s cannot be opened; it should be a file that the server's user may read and write",
+                       path);
     case SQLITE_NOMEM:
         return err_set(e, ERR_NOMEM, "%s: out of memory", path);
     default:
@@ -107,8 +109,8 @@ static int check_pages(sqlite3 *db, const char *path, struct err *e)
 static int step_up(sqlite3 *db, int from)
 {
     char number[96];
-    (void)snprintf(number, sizeof(number), "PRAGMA application_id = %d; PRAGMA user_version = %d; COMMIT", APPLICATION_ID,
-                   from + 1);
+    (void)snprintf(number, sizeof(number), "PRAGMA application_id = %d; PRAGMA user_version = %d; COMMIT",
+                   APPLICATION_ID, from + 1);
     int rc = sqlite3_exec(db, "BEGIN IMMEDIATE", NULL, NULL, NULL);
     if (rc == SQLITE_OK)
         rc = sqlite3_exec(db, steps[from], NULL, NULL, NULL);
@@ -129,8 +131,9 @@ int sqlite_schema_apply(sqlite3 *db, const char *path, struct err *e)
         return err_set(e, ERR_FORMAT, "%s is an SQLite database of another program; give another [store] path", path);
     if (version > VERSION)
         return err_set(e, ERR_FORMAT,
-                       "%s was written by a newer rollcalld (schema %d, this one knows %d); start that one, or give another "
-                       "[store] path", path, version, VERSION);
+                       "%s was written by a newer rollcalld (schema %d, this one knows %d); start that one, or give "
+                       "another [store] path",
+                       path, version, VERSION);
     int rc = check_pages(db, path, e);
     if (rc != 0)
         return rc;

@@ -5,9 +5,9 @@
  *     poll   ─► gathered joins `pending`, the thread wakes ─► takes up to GROUP_MAX writes, one transaction, one fsync
  *     poll   ◄─ done                ◄─ wake ──────────────── done, each ok or each failed; next group
  *
- * A group is what came while the one before was on its way to the disk, so a slow disk makes larger groups, and the control
- * thread never waits for it. When a second passes the thread marks the file as in use, so that the next server knows
- * how long nobody was there.
+ * A group is what came while the one before was on its way to the disk, so a slow disk makes larger groups, and the
+ * control thread never waits for it. When a second passes the thread marks the file as in use, so that the next server
+ * knows how long nobody was there.
  *
  * What can go wrong:
  * - A transaction fails: its writes are completed as failed. Each later one is tried anew, and so is the mark each second:
@@ -17,8 +17,8 @@
  *   that they take effect and are offered again. The file may have taken them all the same; the repetition does no harm.
  * - No memory for a write: it is not taken. Completing needs none.
  *
- * Values that are kept beside the registry go with the next group, or alone. Nobody waits for them: what a transaction that
- * failed leaves is written by the next one, or when the next second passes. */
+ * Values that are kept beside the registry go with the next group, or alone. Nobody waits for them: what a transaction
+ * that failed leaves is written by the next one, or when the next second passes. */
 #include "config.h" /* _GNU_SOURCE */
 
 #include "io/store_sqlite.h"
@@ -323,7 +323,8 @@ static uint64_t sqlite_revision(const struct store *s)
     return sqlite_file_revision(s->file);
 }
 
-static int sqlite_load(struct store *s, int (*each)(const struct store_record *rec, void *arg), void *arg, struct err *e)
+static int sqlite_load(struct store *s, int (*each)(const struct store_record *rec, void *arg), void *arg,
+                       struct err *e)
 {
     pthread_mutex_lock(&s->file_lock);
     int rc = sqlite_file_load(s->file, each, arg, e);

@@ -1,5 +1,5 @@
-/* The store of one machine: an SQLite file, written by a thread of its own. What was acknowledged survives kill -9 and a
- * power cut. Renewals never come here. */
+/* The store of one machine: an SQLite file, written by a thread of its own. What was acknowledged survives kill -9 and
+ * a power cut. Renewals never come here. */
 #ifndef IO_STORE_SQLITE_H
 #define IO_STORE_SQLITE_H
 

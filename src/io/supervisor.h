@@ -7,7 +7,8 @@
 void supervisor_tell(const char *state);
 /* Where it listens; NULL: there is none. */
 const char *supervisor_name(void);
-/* That of the server whose place this process takes: what systemd runs for a reload is not told. Before threads start. */
+/* That of the server whose place this process takes: what systemd runs for a reload is not told. Before threads
+ * start. */
 void supervisor_set_name(const char *name);
 /* RELOADING=1 with the time that Type=notify-reload asks for. */
 void supervisor_tell_reloading(void);

@@ -22,8 +22,8 @@
 #include "base/must.h"
 #include "io/tcp_private.h"
 
-#define ACCEPT_TURN 64 /* accepted from one listener before other sockets have their turn */
-#define PAUSE_S     0.1
+#define ACCEPT_TURN    64 /* accepted from one listener before other sockets have their turn */
+#define PAUSE_S        0.1
 #define FINISH_IDLE_MS 1000 /* who has connected a moment ago is about to ask */
 /* Of the kernel, which takes twice as much; by itself it would give megabytes to who asks and does not read. */
 #define RECEIVE_BUFFER (64 * 1024)
@@ -43,15 +43,13 @@ static void address_of(const struct sockaddr_storage *peer, struct config_networ
 static struct tcp_client *client_get(struct tcp *t, const struct config_network *address)
 {
     struct config_network who = *address;
-    if (who.is_v6) {
+    if (who.is_v6)
         memset(&who.address[8], 0, 8);
-    }
     uint64_t hash = hash_bytes(who.address, sizeof(who.address), t->key);
     for (struct map_node *n = map_first(&t->clients, hash); n != NULL; n = map_next(n)) {
         struct tcp_client *client = CONTAINER_OF(n, struct tcp_client, node);
-        if (client->who.is_v6 == who.is_v6 && memcmp(client->who.address, who.address, sizeof(who.address)) == 0) {
+        if (client->who.is_v6 == who.is_v6 && memcmp(client->who.address, who.address, sizeof(who.address)) == 0)
             return client;
-        }
     }
     struct tcp_client *client = calloc(1, sizeof(*client));
     if (client != NULL) {
@@ -90,9 +88,8 @@ static void on_idle(struct ev_loop *loop, struct ev_timer *timer, int events)
     uint64_t now = clock_mono_ms();
     while (!list_is_empty(&t->idle)) {
         struct tcp_conn *oldest = CONTAINER_OF(t->idle.next, struct tcp_conn, link);
-        if (oldest->active_ms + t->o.idle_ms > now) {
+        if (oldest->active_ms + t->o.idle_ms > now)
             break;
-        }
         if (tcp_conn_is_owed(oldest)) {
             tcp_conn_touch(oldest); /* it is not idle: we are late */
             continue;
@@ -113,9 +110,8 @@ void tcp_conn_touch(struct tcp_conn *c)
 /* False if there is no connection that could make room. */
 static bool close_oldest(struct tcp *t)
 {
-    if (list_is_empty(&t->idle)) {
+    if (list_is_empty(&t->idle))
         return false;
-    }
     counter_add(&t->parts.counters->tcp_closed_for_new, 1);
     tcp_conn_close(CONTAINER_OF(t->idle.next, struct tcp_conn, link));
     return true;
@@ -131,9 +127,8 @@ static void conn_new(struct tcp *t, int fd, const struct sockaddr_storage *peer)
     if (client == NULL || client->n >= t->o.clients_per_address) {
         counter_add(client == NULL ? &t->parts.counters->tcp_accept_errors : &t->parts.counters->tcp_limited, 1);
         close(fd);
-        if (client != NULL) {
+        if (client != NULL)
             client_put(t, client);
-        }
         return;
     }
     if (t->n_conns >= t->o.clients) {
@@ -163,17 +158,15 @@ static void conn_new(struct tcp *t, int fd, const struct sockaddr_storage *peer)
     list_init(&c->waiting);
     counter_add(&t->parts.counters->tcp_accepted, 1);
     atomic_store_explicit(&t->parts.counters->tcp_open, t->n_conns, memory_order_relaxed);
-    if (!ev_is_active(&t->idle_timer)) {
+    if (!ev_is_active(&t->idle_timer))
         arm_idle_timer(t);
-    }
     tcp_conn_start(c);
 }
 
 static void stop_accepting(struct tcp *t)
 {
-    for (struct list *at = t->listeners.next; at != &t->listeners; at = at->next) {
+    for (struct list *at = t->listeners.next; at != &t->listeners; at = at->next)
         ev_io_stop(t->parts.loop, &CONTAINER_OF(at, struct tcp_listener, link)->io);
-    }
     ev_timer_stop(t->parts.loop, &t->pause_timer);
 }
 
@@ -187,9 +180,8 @@ static void pause_accepting(struct tcp *t)
 static void on_pause_end(struct ev_loop *loop, struct ev_timer *timer, int events)
 {
     struct tcp *t = CONTAINER_OF(timer, struct tcp, pause_timer);
-    for (struct list *at = t->listeners.next; at != &t->listeners; at = at->next) {
+    for (struct list *at = t->listeners.next; at != &t->listeners; at = at->next)
         ev_io_start(loop, &CONTAINER_OF(at, struct tcp_listener, link)->io);
-    }
 }
 
 static void on_acceptable(struct ev_loop *loop, struct ev_io *io, int events)
@@ -203,9 +195,8 @@ static void on_acceptable(struct ev_loop *loop, struct ev_io *io, int events)
             conn_new(t, fd, &peer);
             continue;
         }
-        if (errno == EAGAIN) {
+        if (errno == EAGAIN)
             return;
-        }
         if (errno == EMFILE || errno == ENFILE || errno == ENOBUFS || errno == ENOMEM) {
             counter_add(&t->parts.counters->tcp_accept_errors, 1);
             if (!close_oldest(t)) {
@@ -240,9 +231,8 @@ int tcp_new(const struct tcp_parts *parts, const struct tcp_options *o, uint64_t
 int tcp_listen(struct tcp *t, int fd)
 {
     struct tcp_listener *l = calloc(1, sizeof(*l));
-    if (l == NULL) {
+    if (l == NULL)
         return ERR_NOMEM;
-    }
     /* Its connections have the same. */
     (void)setsockopt(fd, SOL_SOCKET, SO_RCVBUF, &(int){RECEIVE_BUFFER}, sizeof(int));
     (void)setsockopt(fd, SOL_SOCKET, SO_SNDBUF, &(int){SEND_BUFFER}, sizeof(int));
@@ -292,12 +282,10 @@ void tcp_conn_close(struct tcp_conn *c)
 
 void tcp_free(struct tcp *t)
 {
-    if (t == NULL) {
+    if (t == NULL)
         return;
-    }
-    while (!list_is_empty(&t->idle)) {
+    while (!list_is_empty(&t->idle))
         tcp_conn_close(CONTAINER_OF(t->idle.next, struct tcp_conn, link));
-    }
     while (!list_is_empty(&t->listeners)) {
         struct tcp_listener *l = CONTAINER_OF(t->listeners.next, struct tcp_listener, link);
         list_remove(&l->link);

@@ -6,9 +6,9 @@
  *     in:   [len|query][len|query][len|que          <- the rest is kept by the connection until more comes
  *     out:  [len|answer][len|answer]                <- sent when full, or when no whole query is left
  *
- * When the answer to a query is not built yet, the query stays in the input, and nothing more is read, until the control
- * thread has built it: answers from here keep the order of their queries. Those of forwarded queries come when they come, and
- * nobody waits behind them (RFC 7766 section 6.2.1.1).
+ * When the answer to a query is not built yet, the query stays in the input, and nothing more is read, until the
+ * control thread has built it: answers from here keep the order of their queries. Those of forwarded queries come when
+ * they come, and nobody waits behind them (RFC 7766 section 6.2.1.1).
  *
  * When the peer does not take its answers, the rest is kept and nothing more is read from that peer until it is gone: a
  * peer that asks and does not listen stops itself. What can go wrong beside that: bytes that get no answer (a query
@@ -44,9 +44,8 @@ static int keep(uint8_t **kept, size_t *kept_len, const uint8_t *data, size_t le
     uint8_t *copy = NULL;
     if (len > 0) {
         copy = malloc(len);
-        if (copy == NULL) {
+        if (copy == NULL)
             return ERR_NOMEM;
-        }
         memcpy(copy, data, len);
     }
     free(*kept);
@@ -73,8 +72,8 @@ static enum conn_state send_answers(struct tcp_conn *c, const uint8_t *data, siz
     return CONN_OPEN;
 }
 
-/* The answer to the query, behind its length prefix; `item` says what became of it. Returns the length of both, 0: there
- * is none. */
+/* The answer to the query, behind its length prefix; `item` says what became of it. Returns the length of both, 0:
+ * there is none. */
 static size_t answer_query(struct tcp_conn *c, const uint8_t *query, size_t len, uint8_t *out, struct answer_item *item)
 {
     uint32_t keepalive = c->tcp->o.idle_ms / KEEPALIVE_UNIT_MS;
@@ -93,9 +92,8 @@ static size_t answer_query(struct tcp_conn *c, const uint8_t *query, size_t len,
                                  .client = {c->tcp->parts.cookies, who->address, who->is_v6 ? 16 : 4}};
     memcpy(out + 2, query, len);
     answer_batch(c->tcp->parts.reader, &rq, item, 1);
-    if (item->outside > 0) {
+    if (item->outside > 0)
         forwarder_ask_for(c->tcp->parts.forwarder, &c->asker, item, rq.now_ms);
-    }
     wire_put16(out, (uint16_t)item->len);
     return item->len > 0 ? item->len + 2 : 0;
 }
@@ -119,13 +117,11 @@ static enum conn_state process(struct tcp_conn *c, size_t len)
     uint64_t queries = 0;
     while (state == CONN_OPEN && len - at >= 2) {
         size_t query_len = wire_get16(&t->in[at]);
-        if (len - at - 2 < query_len) {
+        if (len - at - 2 < query_len)
             break;
-        }
         size_t n = answer_query(c, &t->in[at + 2], query_len, &t->out[out_len], &item);
-        if (item.again > 0) {
+        if (item.again > 0)
             break;
-        }
         if (n == 0 && item.outside == 0) {
             counter_add(&t->parts.counters->tcp_malformed, 1);
             (void)send_answers(c, t->out, out_len);
@@ -140,9 +136,8 @@ static enum conn_state process(struct tcp_conn *c, size_t len)
             out_len = 0;
         }
     }
-    if (state == CONN_OPEN) {
+    if (state == CONN_OPEN)
         state = send_answers(c, t->out, out_len);
-    }
     if (state == CONN_OPEN && item.again > 0) { /* otherwise it is asked anew when the socket has taken the answers */
         state = CONN_WAITING;
         wait_for(c, &item);
@@ -152,9 +147,8 @@ static enum conn_state process(struct tcp_conn *c, size_t len)
         tcp_conn_touch(c);
         c->is_ending |= t->is_finishing;
     }
-    if (state != CONN_CLOSED && keep(&c->in, &c->in_len, &t->in[at], len - at) != 0) {
+    if (state != CONN_CLOSED && keep(&c->in, &c->in_len, &t->in[at], len - at) != 0)
         return CONN_CLOSED;
-    }
     return state;
 }
 
@@ -172,9 +166,8 @@ static enum conn_state read_queries(struct tcp_conn *c)
     size_t len = c->in_len;
     memcpy(t->in, c->in != NULL ? c->in : t->in, len);
     ssize_t n = recv(c->io.fd, t->in + len, TCP_TURN, MSG_DONTWAIT);
-    if (n < 0) {
+    if (n < 0)
         return errno == EAGAIN || errno == EINTR ? CONN_OPEN : CONN_CLOSED;
-    }
     c->is_ending = n == 0;
     return n == 0 ? CONN_OPEN : process(c, len + (size_t)n); /* nothing waits to be sent: only then do we read */
 }
@@ -183,14 +176,12 @@ static enum conn_state read_queries(struct tcp_conn *c)
 static enum conn_state write_answers(struct tcp_conn *c)
 {
     ssize_t n = send(c->io.fd, c->out + c->out_at, c->out_len - c->out_at, MSG_NOSIGNAL | MSG_DONTWAIT);
-    if (n < 0) {
+    if (n < 0)
         return errno == EAGAIN || errno == EINTR ? CONN_BLOCKED : CONN_CLOSED;
-    }
     tcp_conn_touch(c);
     c->out_at += (size_t)n;
-    if (c->out_at < c->out_len) {
+    if (c->out_at < c->out_len)
         return CONN_BLOCKED;
-    }
     (void)keep(&c->out, &c->out_len, NULL, 0);
     c->out_at = 0;
     return process_kept(c);
@@ -198,9 +189,8 @@ static enum conn_state write_answers(struct tcp_conn *c)
 
 static void go_on(struct tcp_conn *c, enum conn_state state)
 {
-    if (state == CONN_OPEN && c->is_ending) { /* the peer has asked all it wanted to */
+    if (state == CONN_OPEN && c->is_ending) /* the peer has asked all it wanted to */
         state = tcp_conn_is_owed(c) ? CONN_WAITING : CONN_CLOSED;
-    }
     switch (state) {
     case CONN_OPEN:
         watch(c, EV_READ);
@@ -228,9 +218,8 @@ static enum conn_state append(struct tcp_conn *c, const uint8_t *frame, size_t l
 {
     size_t rest = c->out_len - c->out_at;
     uint8_t *both = rest + len <= TCP_OUTPUT_MAX ? malloc(rest + len) : NULL;
-    if (both == NULL) {
+    if (both == NULL)
         return CONN_CLOSED;
-    }
     memcpy(both, c->out + c->out_at, rest);
     memcpy(both + rest, frame, len);
     free(c->out);
@@ -250,12 +239,12 @@ static void on_forwarded(struct forwarder_client *asker, uint8_t *packet, size_t
     tcp_conn_touch(c);
     enum conn_state state = c->out != NULL ? append(c, frame, len + 2) : send_answers(c, frame, len + 2);
     if (state == CONN_BLOCKED) {
-        list_remove(&c->waiting); /* what it waited for is asked anew once this has left, and may not be built by then */
+        /* what it waited for is asked anew once this has left, and may not be built by then */
+        list_remove(&c->waiting);
         c->round = 0;
     }
-    if (state != CONN_OPEN || c->is_ending) {
+    if (state != CONN_OPEN || c->is_ending)
         go_on(c, state);
-    }
 }
 
 void tcp_resume(struct tcp *t)
@@ -263,9 +252,8 @@ void tcp_resume(struct tcp *t)
     uint32_t served = answer_reader_served(t->parts.reader);
     while (!list_is_empty(&t->waiting)) {
         struct tcp_conn *c = CONTAINER_OF(t->waiting.next, struct tcp_conn, waiting);
-        if (!answer_is_served(c->wanted, served)) {
+        if (!answer_is_served(c->wanted, served))
             return;
-        }
         list_remove(&c->waiting);
         go_on(c, process_kept(c));
     }

@@ -7,7 +7,7 @@
 #include "dns/proto.h"
 #include "io/tcp.h"
 
-#define TCP_FRAME      (2 + DNS_TCP_MAX) /* length prefix and the longest message */
+#define TCP_FRAME      (2 + DNS_TCP_MAX)      /* length prefix and the longest message */
 #define TCP_TURN       (16 * 1024)            /* read at once; answers of so many bytes are sent */
 #define TCP_INPUT_MAX  (TCP_FRAME + TCP_TURN) /* unprocessed bytes of a connection at most */
 #define TCP_OUTPUT_MAX (2 * TCP_FRAME)        /* unsent answers of a connection at most */
@@ -25,15 +25,15 @@ struct tcp_conn {
     struct tcp *tcp;
     struct tcp_client *client;
     struct config_network who; /* the whole address */
-    uint64_t active_ms; /* the last whole query, or the last progress in sending */
-    bool is_refused;    /* by [dns] allow: is told so */
-    bool is_ending;     /* nothing more is read: it stays for the answers that are on their way */
-    uint8_t for_outside; /* enum answer_outside */
+    uint64_t active_ms;        /* the last whole query, or the last progress in sending */
+    bool is_refused;           /* by [dns] allow: is told so */
+    bool is_ending;            /* nothing more is read: it stays for the answers that are on their way */
+    uint8_t for_outside;       /* enum answer_outside */
     struct forwarder_client asker;
     struct list waiting; /* in tcp->waiting while the answer to its next query is being built */
     uint32_t wanted;     /* whose number this is */
     uint8_t round;       /* how often that query was asked already */
-    uint8_t *in, *out;  /* what is left over, NULL: nothing */
+    uint8_t *in, *out;   /* what is left over, NULL: nothing */
     size_t in_len, out_at, out_len;
 };
 

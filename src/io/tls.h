@@ -23,7 +23,8 @@ struct tls; /* whom to trust, and who we are: for many connections */
 int tls_new(const struct tls_files *files, struct tls **out, struct err *e) MUST_CHECK;
 void tls_free(struct tls *t); /* NULL is allowed */
 
-/* For those who make their connections themselves: a SSL_CTX of theirs trusts whom `t` does. Looks at the files as tls_open. */
+/* For those who make their connections themselves: a SSL_CTX of theirs trusts whom `t` does. Looks at the files as
+ * tls_open. */
 void tls_lend_trust(struct tls *t, void *ssl_ctx);
 
 /* When a certificate ends (wall clock); 0: that is none. */

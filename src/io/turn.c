@@ -37,18 +37,16 @@ struct turn {
 static void read_clocks(struct turn *t)
 {
     t->time.mono_ms = clock_mono_ms();
-    if (!t->is_held) {
+    if (!t->is_held)
         t->time.now_ms = lease_clock_advance(&t->clock, t->time.mono_ms);
-    }
     t->time.wall_us = clock_wall_us();
 }
 
 void turn_begin(struct turn *t)
 {
     read_clocks(t);
-    if (t->hooks.begin != NULL) {
+    if (t->hooks.begin != NULL)
         t->hooks.begin(t->hooks.arg);
-    }
 }
 
 static void on_check(struct ev_loop *loop, struct ev_check *check, int events)
@@ -98,9 +96,8 @@ static void on_prepare(struct ev_loop *loop, struct ev_prepare *prepare, int eve
     uint64_t spent_ms = clock_mono_ms() - t->time.mono_ms; /* deadlines count from the beginning of the turn */
     count(t, spent_ms);
     uint64_t sleep_ms = next_ms > t->time.now_ms ? next_ms - t->time.now_ms : 0;
-    if (sleep_ms > SLEEP_MAX_MS) {
+    if (sleep_ms > SLEEP_MAX_MS)
         sleep_ms = SLEEP_MAX_MS;
-    }
     sleep_ms = sleep_ms > spent_ms ? sleep_ms - spent_ms : 0;
     ev_timer_stop(loop, &t->timer);
     ev_now_update(loop);
@@ -121,9 +118,8 @@ static void on_wake(struct ev_loop *loop, struct ev_async *wake, int events)
 int turn_new(struct ev_loop *loop, const struct turn_hooks *hooks, struct turn **out)
 {
     struct turn *t = calloc(1, sizeof(*t));
-    if (t == NULL) {
+    if (t == NULL)
         return ERR_NOMEM;
-    }
     t->loop = loop;
     t->hooks = *hooks;
     lease_clock_init(&t->clock, clock_mono_ms());
@@ -143,9 +139,8 @@ int turn_new(struct ev_loop *loop, const struct turn_hooks *hooks, struct turn *
 
 void turn_free(struct turn *t)
 {
-    if (t == NULL) {
+    if (t == NULL)
         return;
-    }
     ev_prepare_stop(t->loop, &t->prepare);
     ev_check_stop(t->loop, &t->check);
     ev_timer_stop(t->loop, &t->timer);

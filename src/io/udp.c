@@ -34,11 +34,12 @@
 #include "dns/proto.h"
 
 #define BATCH    ANSWER_BATCH
-#define ROUNDS   4 /* at most 128 answers, half a millisecond, before others have their turn */
-#define FEW      8 /* in a batch: no longer busy */
+#define ROUNDS   4    /* at most 128 answers, half a millisecond, before others have their turn */
+#define FEW      8    /* in a batch: no longer busy */
 #define SLOT_LEN 2048 /* received at most; room for DNS_UDP_MAX of answer */
 #define SLOT_STRIDE                                                                                                    \
-    (SLOT_LEN + 64) /* an odd number of cache lines, so that the slots do not share their cache sets                   \
+    (SLOT_LEN +                                                                                                        \
+     64) /* an odd number of cache lines, so that the slots do not share their cache sets                   \
                      */
 #define CONTROL_LEN PARKED_CONTROL_MAX
 
@@ -78,9 +79,8 @@ static void forget_interface(struct msghdr *h)
             ((struct in_pktinfo *)(void *)CMSG_DATA(c))->ipi_ifindex = 0;
         } else if (c->cmsg_level == IPPROTO_IPV6 && c->cmsg_type == IPV6_PKTINFO) {
             struct in6_pktinfo *info = (struct in6_pktinfo *)(void *)CMSG_DATA(c);
-            if (!IN6_IS_ADDR_LINKLOCAL(&info->ipi6_addr)) {
+            if (!IN6_IS_ADDR_LINKLOCAL(&info->ipi6_addr))
                 info->ipi6_ifindex = 0;
-            }
         }
     }
 }
@@ -95,19 +95,16 @@ static void prepare_slot(struct udp *u, int i, struct answer_item *item)
 {
     struct msghdr *h = &u->msgs[i].msg_hdr;
     *item = (struct answer_item){.packet = u->slots[i], .len = u->msgs[i].msg_len, .cap = SLOT_LEN};
-    if ((h->msg_flags & MSG_TRUNC) != 0) {
+    if ((h->msg_flags & MSG_TRUNC) != 0)
         item->len = DNS_HEADER_LEN;
-    }
-    if (!has_port(&u->peers[i])) {
+    if (!has_port(&u->peers[i]))
         item->len = 0;
-    }
     item->is_refused = !acl_permits(u->o.acl, &u->peers[i]);
     item->for_outside = acl_for_outside(u->o.outside, &u->peers[i]);
     item->is_stranger = item->for_outside != OUTSIDE_IS_FORWARDED && !acl_permits(u->o.unlimited, &u->peers[i]);
     item->client = acl_client(&u->peers[i], u->o.cookies);
-    if (u->o.is_wildcard) {
+    if (u->o.is_wildcard)
         forget_interface(h);
-    }
 }
 
 /* Sends slots [at, end). Returns how many the kernel took. */
@@ -173,14 +170,12 @@ static bool drain(struct udp *u, int enough)
 {
     for (int round = 0; round < ROUNDS; round++) {
         int n = recvmmsg(u->io.fd, u->msgs, BATCH, MSG_DONTWAIT, NULL);
-        if (n <= 0) {
+        if (n <= 0)
             return false; /* empty, or an error that belongs to one datagram and is gone with it */
-        }
         answer_all(u, n);
         reset_headers(u, n);
-        if (n < enough) {
+        if (n < enough)
             return false;
-        }
     }
     return true;
 }
@@ -206,9 +201,8 @@ static void on_readable(struct ev_loop *loop, struct ev_io *io, int events)
 int udp_new(struct ev_loop *loop, const struct udp_options *o, struct udp **out)
 {
     struct udp *u = aligned_alloc(64, (sizeof(*u) + 63) / 64 * 64);
-    if (u == NULL) {
+    if (u == NULL)
         return ERR_NOMEM;
-    }
     memset(u, 0, sizeof(*u));
     u->o = *o;
     u->loop = loop;
@@ -223,7 +217,8 @@ int udp_new(struct ev_loop *loop, const struct udp_options *o, struct udp **out)
     reset_headers(u, BATCH);
     ev_io_init(&u->io, on_readable, o->fd, EV_READ);
     ev_idle_init(&u->busy, on_busy);
-    ev_set_priority(&u->busy, EV_MAXPRI); /* idle watchers of a priority wait for events of that priority: TCP's is less */
+    /* idle watchers of a priority wait for events of that priority: TCP's is less */
+    ev_set_priority(&u->busy, EV_MAXPRI);
     ev_io_start(loop, &u->io);
     *out = u;
     return 0;

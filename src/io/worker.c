@@ -54,9 +54,8 @@ struct worker {
 static void apply_options(struct worker *w)
 {
     forwarder_configure(w->forwarder, &w->o.forward);
-    if (w->o.rate > 0) {
+    if (w->o.rate > 0)
         limiter_set_rate(w->limiter, w->o.rate);
-    }
     w->cookies.secrets = w->o.cookie_secrets;
 }
 
@@ -81,9 +80,8 @@ static void enter_stage(struct worker *w, enum worker_stage stage)
 
 static void begin_to_finish(struct worker *w)
 {
-    for (size_t i = 0; i < w->n_udp; i++) {
+    for (size_t i = 0; i < w->n_udp; i++)
         udp_finish(w->udp[i]);
-    }
     tcp_finish(w->tcp);
     enter_stage(w, WORKER_FINISHES);
 }
@@ -103,15 +101,12 @@ static void on_message(struct ev_loop *loop, struct ev_async *async, int events)
         tcp_configure(w->tcp, &w->o.tcp);
         apply_options(w);
     }
-    if (is_to_finish) {
+    if (is_to_finish)
         begin_to_finish(w);
-    }
-    if (is_stopping) {
+    if (is_stopping)
         ev_break(loop, EVBREAK_ALL);
-    }
-    if (parked_run(w->parked)) {
+    if (parked_run(w->parked))
         ev_async_send(loop, async);
-    }
     tcp_resume(w->tcp);
 }
 
@@ -124,9 +119,8 @@ static void on_prepare(struct ev_loop *loop, struct ev_prepare *prepare, int eve
         w->wake(w->wake_arg);
     }
     if (worker_stage(w) == WORKER_FINISHES && parked_is_empty(w->parked) && tcp_is_quiet(w->tcp) &&
-        forward_is_idle(forwarder_step(w->forwarder))) {
+        forward_is_idle(forwarder_step(w->forwarder)))
         enter_stage(w, WORKER_IS_DONE);
-    }
 }
 
 static void *run(void *arg)
@@ -148,9 +142,8 @@ bool worker_may_use(unsigned cpu)
 int worker_new(const struct worker_parts *parts, const struct worker_options *o, struct worker **out)
 {
     struct worker *w = aligned_alloc(64, (sizeof(*w) + 63) / 64 * 64);
-    if (w == NULL) {
+    if (w == NULL)
         return ERR_NOMEM;
-    }
     memset(w, 0, sizeof(*w));
     w->reader = parts->reader;
     w->cpu = parts->cpu;
@@ -172,12 +165,10 @@ int worker_new(const struct worker_parts *parts, const struct worker_options *o,
     w->prepare.data = w;
     ev_prepare_start(w->loop, &w->prepare);
     int rc = forwarder_new(w->loop, w->reader, FORWARDED_MAX, parts->key, &w->forwarder);
-    if (rc == 0) {
+    if (rc == 0)
         rc = parked_new(w->reader, &w->counters, &w->cookies, w->forwarder, &w->parked);
-    }
-    if (rc == 0) {
+    if (rc == 0)
         rc = limiter_new(parts->key, parts->limited, &w->limiter);
-    }
     if (rc == 0) {
         apply_options(w);
         struct tcp_parts tcp = {.loop = w->loop,
@@ -201,9 +192,8 @@ int worker_listen(struct worker *w, const struct listen_pair *pair, bool is_wild
 {
     /* Among the sockets of all workers the kernel prefers this one for what arrives on its processor: the datagram
      * stays where it is. Kernels that do not know this spread by the sender's address, as without. */
-    if (w->cpu != WORKER_ANYWHERE) {
+    if (w->cpu != WORKER_ANYWHERE)
         (void)setsockopt(pair->udp, SOL_SOCKET, SO_INCOMING_CPU, &w->cpu, sizeof(w->cpu));
-    }
     struct udp_options o = {
         .fd = pair->udp,
         .is_wildcard = is_wildcard,
@@ -218,9 +208,8 @@ int worker_listen(struct worker *w, const struct listen_pair *pair, bool is_wild
         .cookies = &w->cookies,
     };
     struct udp **more = reallocarray(w->udp, w->n_udp + 1, sizeof(struct udp *));
-    if (more == NULL) {
+    if (more == NULL)
         return ERR_NOMEM;
-    }
     w->udp = more;
     int rc = udp_new(w->loop, &o, &w->udp[w->n_udp]);
     if (rc == 0) {
@@ -234,9 +223,8 @@ int worker_listen(struct worker *w, const struct listen_pair *pair, bool is_wild
 static int place(const struct worker *w, pthread_attr_t *attributes)
 {
     cpu_set_t set;
-    if (w->cpu == WORKER_ANYWHERE) {
+    if (w->cpu == WORKER_ANYWHERE)
         return 0;
-    }
     CPU_ZERO(&set);
     CPU_SET((unsigned)w->cpu, &set);
     return pthread_attr_setaffinity_np(attributes, sizeof(set), &set);
@@ -257,9 +245,8 @@ int worker_start(struct worker *w, struct err *e)
         pthread_sigmask(SIG_SETMASK, &before, NULL);
         pthread_attr_destroy(&attributes);
     }
-    if (rc != 0) {
+    if (rc != 0)
         return err_set(e, ERR_IO, "cannot start a worker thread: %s", strerror(rc));
-    }
     w->is_running = true;
     return 0;
 }
@@ -288,9 +275,8 @@ enum worker_stage worker_stage(const struct worker *w)
 
 void worker_free(struct worker *w)
 {
-    if (w == NULL) {
+    if (w == NULL)
         return;
-    }
     if (w->is_running) {
         pthread_mutex_lock(&w->mutex);
         w->is_stopping = true;
@@ -298,9 +284,8 @@ void worker_free(struct worker *w)
         ev_async_send(w->loop, &w->message);
         pthread_join(w->thread, NULL);
     }
-    for (size_t i = 0; i < w->n_udp; i++) {
+    for (size_t i = 0; i < w->n_udp; i++)
         udp_free(w->udp[i]);
-    }
     free(w->udp);
     tcp_free(w->tcp);
     forwarder_free(w->forwarder);

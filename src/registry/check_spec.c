@@ -169,8 +169,11 @@ static int parse_url(const char *word, const char *rest, char **room, struct che
         s->port = (uint16_t)port;
         at += len;
     }
-    static const char *const rests[] = {[CHECK_HTTP] = "[/path]", [CHECK_HTTPS] = "[/path]", [CHECK_TCP] = "",
-                                        [CHECK_GRPC] = "[/service]", [CHECK_GRPCS] = "[/service]"};
+    static const char *const rests[] = {[CHECK_HTTP] = "[/path]",
+                                        [CHECK_HTTPS] = "[/path]",
+                                        [CHECK_TCP] = "",
+                                        [CHECK_GRPC] = "[/service]",
+                                        [CHECK_GRPCS] = "[/service]"};
     bool is_grpc = s->type == CHECK_GRPC || s->type == CHECK_GRPCS;
     if (*at != '\0' && (*at != '/' || s->type == CHECK_TCP))
         return err_set(e, ERR_BADARG, "check \"%.128s\": %s://[host][:port]%s is expected", word,
@@ -205,7 +208,11 @@ static int parse_kind(const char *word, char **room, struct check_spec *s, struc
     static const struct {
         const char *prefix;
         enum check_type type;
-    } kinds[] = {{"http://", CHECK_HTTP}, {"https://", CHECK_HTTPS}, {"tcp://", CHECK_TCP}, {"grpc://", CHECK_GRPC}, {"grpcs://", CHECK_GRPCS}};
+    } kinds[] = {{"http://", CHECK_HTTP},
+                 {"https://", CHECK_HTTPS},
+                 {"tcp://", CHECK_TCP},
+                 {"grpc://", CHECK_GRPC},
+                 {"grpcs://", CHECK_GRPCS}};
 
     if (strcmp(word, "ttl") == 0) {
         s->type = CHECK_TTL;
@@ -222,9 +229,9 @@ static int parse_kind(const char *word, char **room, struct check_spec *s, struc
         s->type = kinds[i].type;
         return parse_url(word, word + len, room, s, e);
     }
-    return err_set(e, ERR_BADARG,
-                   "check \"%.64s\": http(s)://..., tcp://..., grpc(s)://..., script:NAME or \"ttl DURATION\" is expected",
-                   word);
+    return err_set(
+        e, ERR_BADARG,
+        "check \"%.64s\": http(s)://..., tcp://..., grpc(s)://..., script:NAME or \"ttl DURATION\" is expected", word);
 }
 
 /* ── the whole ── */
@@ -246,9 +253,9 @@ static int fold_text(const char *text, char out[CHECK_SPEC_TEXT_MAX], struct err
     if (len > 0 && out[len - 1] == ' ')
         len--;
     out[len] = '\0';
-    return len > 0
-               ? 0
-               : err_set(e, ERR_BADARG, "check: http://..., tcp://..., grpc://..., script:NAME or \"ttl DURATION\" is expected");
+    return len > 0 ? 0
+                   : err_set(e, ERR_BADARG,
+                             "check: http://..., tcp://..., grpc://..., script:NAME or \"ttl DURATION\" is expected");
 }
 
 static void set_values(struct check_spec *s, const uint64_t values[N_KEYS])

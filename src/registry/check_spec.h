@@ -13,9 +13,9 @@
 
 #include "base/err.h"
 
-#define CHECK_SPEC_TEXT_MAX 512 /* bytes of one spec, NUL included */
-#define CHECK_HOST_MAX 254
-#define CHECK_PATH_MAX 256
+#define CHECK_SPEC_TEXT_MAX   512 /* bytes of one spec, NUL included */
+#define CHECK_HOST_MAX        254
+#define CHECK_PATH_MAX        256
 #define CHECK_SCRIPT_NAME_MAX 63
 #define CHECK_INTERVAL_MIN_MS 100
 #define CHECK_INTERVAL_MAX_MS (24 * 3600 * 1000)
@@ -25,19 +25,19 @@ enum check_type { CHECK_HTTP, CHECK_HTTPS, CHECK_TCP, CHECK_SCRIPT, CHECK_TTL, C
 /* A million instances may have one, so a spec takes little more than its text: its strings lie wherever who parsed it
  * wanted them; none is NULL. */
 struct check_spec {
-    const char *text;       /* as given, blanks trimmed and folded to one: two specs are the same check when their
-                               texts are equal */
-    const char *host;       /* "" : the instance's address. IPv6 without brackets */
-    const char *path;       /* http(s): begins with '/'; grpc(s): the service, may be "" */
-    const char *script;     /* the name; "" of other types */
+    /* as given, blanks trimmed and folded to one: two specs are the same check when their texts are equal */
+    const char *text;
+    const char *host;   /* "" : the instance's address. IPv6 without brackets */
+    const char *path;   /* http(s): begins with '/'; grpc(s): the service, may be "" */
+    const char *script; /* the name; "" of other types */
     enum check_type type;
-    uint32_t interval_ms;   /* default 10 s; of a ttl check: the silence that makes it critical */
-    uint32_t timeout_ms;    /* default min(interval, 2 s). Scripts: 0 if not given, the script's own (config_script) */
-    uint32_t remove_ms;     /* critical for that long: deregistered; 0: never */
-    uint16_t port;          /* 0: the instance's own port (http(s), tcp, grpc(s)) */
-    uint16_t expect;        /* http(s): the status that passes; 0: not given, 200 */
-    uint8_t rise, fall;     /* 1..100; defaults 2 and 3 */
-    bool is_insecure;       /* https, grpcs: the certificate is not verified (insecure=yes) */
+    uint32_t interval_ms; /* default 10 s; of a ttl check: the silence that makes it critical */
+    uint32_t timeout_ms;  /* default min(interval, 2 s). Scripts: 0 if not given, the script's own (config_script) */
+    uint32_t remove_ms;   /* critical for that long: deregistered; 0: never */
+    uint16_t port;        /* 0: the instance's own port (http(s), tcp, grpc(s)) */
+    uint16_t expect;      /* http(s): the status that passes; 0: not given, 200 */
+    uint8_t rise, fall;   /* 1..100; defaults 2 and 3 */
+    bool is_insecure;     /* https, grpcs: the certificate is not verified (insecure=yes) */
 };
 
 /* Room for the strings of a spec: CHECK_STRINGS_MAX bytes are enough for any, check_strings_room(text) for this one, be

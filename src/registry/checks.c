@@ -150,8 +150,9 @@ static void feed(struct entry *e, size_t i, enum check_status status, bool decid
 static struct entry *find_probed(const struct registry *r, const struct event *ev)
 {
     struct entry *e = entry_lookup(r, ev->service, ev->id, 0);
-    if (e == NULL || !entry_is_registered(e) || instance_n_checks(&e->pub) == 0 || e->pub.checks->epoch != ev->u.probe.epoch ||
-        ev->u.probe.check >= instance_n_checks(&e->pub) || e->pub.checks->specs[ev->u.probe.check].type == CHECK_TTL)
+    if (e == NULL || !entry_is_registered(e) || instance_n_checks(&e->pub) == 0 ||
+        e->pub.checks->epoch != ev->u.probe.epoch || ev->u.probe.check >= instance_n_checks(&e->pub) ||
+        e->pub.checks->specs[ev->u.probe.check].type == CHECK_TTL)
         return NULL;
     return e;
 }
@@ -242,7 +243,8 @@ char *checks_why(const struct instance_checks *checks, char out[CHECKS_WHY_MAX])
     for (uint16_t i = 1; i < checks->n; i++)
         worst = checks->states[i].status > checks->states[worst].status ? i : worst;
     const char *output = checks->states[worst].output != NULL ? checks->states[worst].output : "";
-    (void)snprintf(out, CHECKS_WHY_MAX, "%.80s%s%.70s", checks->specs[worst].text, output[0] != '\0' ? ": " : "", output);
+    (void)snprintf(out, CHECKS_WHY_MAX, "%.80s%s%.70s", checks->specs[worst].text, output[0] != '\0' ? ": " : "",
+                   output);
     for (char *c = out; *c != '\0'; c++)
         *c = iscntrl((unsigned char)*c) ? ' ' : *c;
     return out;

@@ -1,7 +1,7 @@
 /* Walks over services and their instances that go on while both come and go.
  *
- * The happy path: the cursor stands at the nodes that it gave last; the next ones are behind them. Lists only grow at their
- * end, so whoever was there when the walk began comes before all that came later.
+ * The happy path: the cursor stands at the nodes that it gave last; the next ones are behind them. Lists only grow at
+ * their end, so whoever was there when the walk began comes before all that came later.
  *
  * What can go wrong: a node is taken out of its list. Every cursor is known to the registry and steps back to the one
  * before. Of a service that it steps back from it gives no more instances. */

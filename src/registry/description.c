@@ -340,8 +340,8 @@ static int fill_region_address(struct fill *f, const struct region_input *in, st
         return ERR_BADARG;
     for (const struct region_address *a = all; a < out; a++)
         if (strcmp(a->region, out->region) == 0)
-            return err_set(e, ERR_BADARG, "an address for region \"%s\" is given twice; both families are one, as v4,v6",
-                           out->region);
+            return err_set(e, ERR_BADARG,
+                           "an address for region \"%s\" is given twice; both families are one, as v4,v6", out->region);
     if (address_parse(in->address, &address, &why) != 0)
         return err_set(e, ERR_BADARG, "for region \"%s\": %s", out->region, why.text);
     if (address.host != NULL)

@@ -11,13 +11,13 @@
 #include "registry/address.h"
 #include "registry/check_spec.h"
 
-#define SERVICE_NAME_MAX 62 /* with a '_' before it, as in _web._tcp, it is a label still */
-#define INSTANCE_ID_MAX 63
-#define TAG_MAX 255 /* tags that are DNS labels have at most 63 bytes (tag_is_label); others only travel in APIs */
-#define META_PAIR_MAX 255 /* key, '=' and value together: one DNS character-string */
-#define META_ETCD_KEY "etcd-key" /* in a cluster: it is there as long as this key of others is (engine/import.h) */
-#define PORT_NAME_MAX 15  /* RFC 6335 section 5.1 */
-#define REGION_NAME_MAX 63
+#define SERVICE_NAME_MAX     62 /* with a '_' before it, as in _web._tcp, it is a label still */
+#define INSTANCE_ID_MAX      63
+#define TAG_MAX              255 /* tags that are DNS labels have at most 63 bytes (tag_is_label); others only travel in APIs */
+#define META_PAIR_MAX        255        /* key, '=' and value together: one DNS character-string */
+#define META_ETCD_KEY        "etcd-key" /* in a cluster: it is there as long as this key of others is (engine/import.h) */
+#define PORT_NAME_MAX        15         /* RFC 6335 section 5.1 */
+#define REGION_NAME_MAX      63
 #define REGION_ADDRESSES_MAX 16 /* an instance behind that many translations of addresses has other problems */
 
 struct meta {
@@ -37,7 +37,8 @@ struct region_address {
     uint8_t v4[4], v6[16];
 };
 
-/* What most instances do not have: there are a million of them, and an address, a port and an id are all that they say. */
+/* What most instances do not have: there are a million of them, and an address, a port and an id are all that they
+ * say. */
 struct description_more {
     union {
         uint8_t v6[16];
@@ -58,9 +59,9 @@ struct description_regions {
 
 struct description {
     uint32_t refs;
-    uint32_t lease_ms; /* 0: permanent */
+    uint32_t lease_ms;                   /* 0: permanent */
     const struct description_more *more; /* part of the block; NULL: neither IPv6 nor host, and all of n_* are 0 */
-    uint16_t port, weight, priority; /* port 0: none */
+    uint16_t port, weight, priority;     /* port 0: none */
     bool has_v4 : 1, has_v6 : 1, has_host : 1; /* the last one, or any of the others */
     bool has_regions : 1;
     uint8_t v4[4];
@@ -78,10 +79,10 @@ struct region_input {
 };
 
 struct description_input {
-    const char *id;      /* NULL: made from address and port */
-    const char *address; /* "10.0.0.5", "2001:db8::1", "v4,v6", or the name of a host */
-    const char *port;    /* decimal text, 0..65535; 0: nothing listens, or nobody said where */
-    uint32_t lease_ms;   /* 0: permanent; the caller applied default and bounds */
+    const char *id;                /* NULL: made from address and port */
+    const char *address;           /* "10.0.0.5", "2001:db8::1", "v4,v6", or the name of a host */
+    const char *port;              /* decimal text, 0..65535; 0: nothing listens, or nobody said where */
+    uint32_t lease_ms;             /* 0: permanent; the caller applied default and bounds */
     const char *weight, *priority; /* decimal text, NULL: default */
     const char *const *tags;
     size_t n_tags;
@@ -119,8 +120,8 @@ const struct description_regions *description_regions(const struct description *
 #define ADDRESS_TEXT_MAX (HOST_NAME_LEN_MAX + 1)
 char *description_address(const struct description *d, char out[ADDRESS_TEXT_MAX]);
 char *region_address_text(const struct region_address *a, char out[ADDRESS_TEXT_MAX]);
-/* One address to connect to, of IPv4 if there is one. `resolved`: what its host stands for; NULL: it has none, or that is
- * not known, and then it is the name. Returns out. */
+/* One address to connect to, of IPv4 if there is one. `resolved`: what its host stands for; NULL: it has none, or that
+ * is not known, and then it is the name. Returns out. */
 char *description_target(const struct description *d, const struct host_addresses *resolved,
                          char out[ADDRESS_TEXT_MAX]);
 
@@ -131,10 +132,11 @@ int service_name_check(const char *name, struct err *e) MUST_CHECK;
 /* ERR_BADARG unless `id` is a letters-digits-hyphen label. (`_` in an id given by a client is accepted and equals '-':
  * it is shown as '-'.) */
 int instance_id_check(const char *id, struct err *e) MUST_CHECK;
-/* ERR_BADARG unless `name` is that of a region: letters, digits, '-', '_' and '.', beginning and ending with letter or digit,
- * as clouds name theirs. Two are the same when label_fold makes them equal. */
+/* ERR_BADARG unless `name` is that of a region: letters, digits, '-', '_' and '.', beginning and ending with letter or
+ * digit, as clouds name theirs. Two are the same when label_fold makes them equal. */
 int region_name_check(const char *name, struct err *e) MUST_CHECK;
-/* True if the tag can be a DNS label of ours: letters, digits, '-' and '_', beginning and ending with letter or digit. */
+/* True if the tag can be a DNS label of ours: letters, digits, '-' and '_', beginning and ending with letter or
+ * digit. */
 bool tag_is_label(const char *tag);
 
 #endif

@@ -12,8 +12,8 @@ bool description_is_same_place(const struct description *a, const struct descrip
 
 static bool is_same_numbers(const struct description *a, const struct description *b)
 {
-    return description_is_same_place(a, b) && a->weight == b->weight && a->priority == b->priority && a->n_tags == b->n_tags &&
-           a->n_meta == b->n_meta && a->n_ports == b->n_ports && a->n_checks == b->n_checks;
+    return description_is_same_place(a, b) && a->weight == b->weight && a->priority == b->priority &&
+           a->n_tags == b->n_tags && a->n_meta == b->n_meta && a->n_ports == b->n_ports && a->n_checks == b->n_checks;
 }
 
 static bool is_same_regions(const struct description *a, const struct description *b)

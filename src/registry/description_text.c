@@ -10,14 +10,13 @@
 
 static void write_escaped(struct buf *out, const char *s)
 {
-    for (; *s != '\0'; s++) {
+    for (; *s != '\0'; s++)
         if (*s == '\n')
             buf_puts(out, "\\n");
         else if (*s == '\\')
             buf_puts(out, "\\\\");
         else
             buf_putc(out, *s);
-    }
 }
 
 /* `word` and a blank, on a line of its own. */
@@ -127,21 +126,20 @@ static bool read_line(struct description_text *t, char *line, struct description
     char *value = split(line, ' '), *second;
     if (value == NULL || !unescape(value))
         return false;
-    if (strcmp(line, "tag") == 0) {
+    if (strcmp(line, "tag") == 0)
         t->tags[in->n_tags++] = value;
-    } else if (strcmp(line, "check") == 0) {
+    else if (strcmp(line, "check") == 0)
         t->checks[in->n_checks++] = value;
-    } else if (strcmp(line, "meta") == 0 && (second = split(value, '=')) != NULL) {
+    else if (strcmp(line, "meta") == 0 && (second = split(value, '=')) != NULL)
         t->meta[in->n_meta++] = (struct meta){.key = value, .value = second};
-    } else if (strcmp(line, "port") == 0 && (second = split(value, ' ')) != NULL) {
+    else if (strcmp(line, "port") == 0 && (second = split(value, ' ')) != NULL)
         t->ports[in->n_ports++] = (struct port_input){.name = value, .number = second};
-    } else if (strcmp(line, "region") == 0) {
+    else if (strcmp(line, "region") == 0)
         in->region = value;
-    } else if (strcmp(line, "addr") == 0 && (second = split(value, ' ')) != NULL) {
+    else if (strcmp(line, "addr") == 0 && (second = split(value, ' ')) != NULL)
         t->region_addresses[in->n_region_addresses++] = (struct region_input){.region = value, .address = second};
-    } else {
+    else
         return false;
-    }
     return true;
 }
 
@@ -161,7 +159,8 @@ int description_text_read(struct description_text *t, char *text, struct descrip
         char *line = text;
         text = split(text, '\n');
         if (!read_line(t, line, in))
-            return err_set(e, ERR_FORMAT, "\"%.64s\": tag, meta, port, check, region or addr, a blank and its value are expected",
+            return err_set(e, ERR_FORMAT,
+                           "\"%.64s\": tag, meta, port, check, region or addr, a blank and its value are expected",
                            line);
     }
     return 0;

@@ -7,8 +7,8 @@
  *     region eu-west-1a
  *     addr office 203.0.113.7
  *
- * A backslash and a line end inside a value are written `\\` and `\n`. What was written is read as the same, in the same
- * order within each kind. Addresses and numbers of the instance are not part of it. */
+ * A backslash and a line end inside a value are written `\\` and `\n`. What was written is read as the same, in the
+ * same order within each kind. Addresses and numbers of the instance are not part of it. */
 #ifndef REGISTRY_DESCRIPTION_TEXT_H
 #define REGISTRY_DESCRIPTION_TEXT_H
 
@@ -30,9 +30,10 @@ struct description_text {
     struct region_input *region_addresses;
     size_t cap;
 };
-/* Takes the lines apart in place and points those parts of `in` to them: valid while `text` and `t`
- * are left alone. Whether they make a good instance is for description_new to say. ERR_FORMAT, with the line; ERR_NOMEM. */
-int description_text_read(struct description_text *t, char *text, struct description_input *in, struct err *e) MUST_CHECK;
+/* Takes the lines apart in place and points those parts of `in` to them: valid while `text` and `t` are left alone.
+ * Whether they make a good instance is for description_new to say. ERR_FORMAT, with the line; ERR_NOMEM. */
+int description_text_read(struct description_text *t, char *text, struct description_input *in,
+                          struct err *e) MUST_CHECK;
 void description_text_fini(struct description_text *t);
 
 #endif

@@ -15,12 +15,11 @@ static bool is_alnum(char c)
 char *label_fold(const char *in, char *out)
 {
     char *at = out;
-    for (; *in != '\0'; in++, at++) {
+    for (; *in != '\0'; in++, at++)
         if (*in >= 'A' && *in <= 'Z')
             *at = (char)(*in - 'A' + 'a');
         else
             *at = *in == '_' ? '-' : *in;
-    }
     *at = '\0';
     return out;
 }

@@ -58,7 +58,7 @@ struct policy_plan {
     struct service_entry *service;
     struct service_policy policy; /* .check is not used */
     bool is_configured, is_new, is_check_new;
-    struct description *check;   /* when is_check_new: a reference, NULL for none */
+    struct description *check;       /* when is_check_new: a reference, NULL for none */
     struct instance_checks **states; /* when is_check_new: one for each instance that brings none of its own */
     size_t n_states;
     struct guard *guard; /* for a service that gets its first threshold; NULL otherwise */
@@ -191,8 +191,8 @@ static int plan_make(struct registry *r, const struct service_policy *defaults, 
 /* ── carrying it out ── */
 
 /* The instance starts the new check from the state that it has. */
-static void replace_check(struct registry *r, struct entry *e, struct description *block, struct instance_checks *checks,
-                          uint64_t now_ms)
+static void replace_check(struct registry *r, struct entry *e, struct description *block,
+                          struct instance_checks *checks, uint64_t now_ms)
 {
     enum instance_state health = health_state(e->pub.checks);
     if (block == NULL) {

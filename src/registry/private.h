@@ -1,26 +1,36 @@
 /* What the files of registry/ share and nobody else sees.
  *
- * An instance is the head of a `struct entry`. An entry lives from the first REGISTER of its id until nothing speaks for it:
+ * An instance is the head of a `struct entry`. An entry lives from the first REGISTER of its id until nothing speaks
+ * for it:
  *
  *     reserved  ──commit──►  registered  ──commit of a delete──►  held (HOLD)  ──time──►  freed
  *     (desc NULL, busy)      (desc set)                           (desc NULL)
  *
- * At most one op of an entry is on its way to the store (`busy`); later requests wait with it, in `busy->waiting`, and are
- * started in order. An entry's single timer fires at the earliest of its deadlines; renewals do not move it, it looks again when it fires. What an
- * entry wants (another state, its removal) is level-triggered: entry_settle compares and proposes, after each event. */
+ * At most one op of an entry is on its way to the store (`busy`); later requests wait with it, in `busy->waiting`, and
+ * are started in order. An entry's single timer fires at the earliest of its deadlines; renewals do not move it, it
+ * looks again when it fires. What an entry wants (another state, its removal) is level-triggered: entry_settle compares
+ * and proposes, after each event. */
 #ifndef REGISTRY_PRIVATE_H
 #define REGISTRY_PRIVATE_H
 
 #include "registry/registry.h"
 
-#define RETRY_MS 1000    /* after a failed delete, or a state that the store did not take */
-#define START_EFFECTS 4  /* effects that starting one op, or settling an entry once, can append at most */
+#define RETRY_MS      1000 /* after a failed delete, or a state that the store did not take */
+#define START_EFFECTS 4    /* effects that starting one op, or settling an entry once, can append at most */
 
 enum op_cause {
-    OP_REGISTER, OP_RENEW, OP_DEREGISTER, OP_DRAIN, OP_REPORT, /* requests */
-    OP_EXPIRE, OP_REMOVE, OP_STATE,                            /* of the registry itself */
-    OP_PLACE, OP_UNPLACE,                                      /* what files say */
-    OP_ADOPT, OP_SYNC,                                         /* of a shared registry */
+    OP_REGISTER,
+    OP_RENEW,
+    OP_DEREGISTER,
+    OP_DRAIN,
+    OP_REPORT, /* requests */
+    OP_EXPIRE,
+    OP_REMOVE,
+    OP_STATE, /* of the registry itself */
+    OP_PLACE,
+    OP_UNPLACE, /* what files say */
+    OP_ADOPT,
+    OP_SYNC, /* of a shared registry */
 };
 
 /* Does a request need to know what others have committed before it? */
@@ -39,19 +49,19 @@ struct op {
     bool is_draining;
     enum store_op_kind kind; /* once on its way */
     uint64_t ticket;
-    struct description *desc;   /* REGISTER, and RENEW of a lost instance: a reference */
+    struct description *desc;       /* REGISTER, and RENEW of a lost instance: a reference */
     struct instance_checks *checks; /* room for the checks of desc, taken before the op goes on its way */
-    bool has_tags;              /* the tags of desc are counted in the service */
-    struct tie *tie;            /* REGISTER with SESSION: owned, the entry's from the commit on */
-    bool spares_others;         /* REGISTER: see struct event */
-    uint64_t hold_ms;           /* DEREGISTER */
-    enum check_status status;   /* REPORT */
-    char *note;                 /* REPORT: owned, as check_output_copy made it */
+    bool has_tags;                  /* the tags of desc are counted in the service */
+    struct tie *tie;                /* REGISTER with SESSION: owned, the entry's from the commit on */
+    bool spares_others;             /* REGISTER: see struct event */
+    uint64_t hold_ms;               /* DEREGISTER */
+    enum check_status status;       /* REPORT */
+    char *note;                     /* REPORT: owned, as check_output_copy made it */
 
     /* in a shared registry */
-    bool is_passed;       /* another node asks */
-    uint8_t n_tries;      /* how often it was decided again */
-    uint64_t since_ms;    /* lease clock: when it was submitted */
+    bool is_passed;    /* another node asks */
+    uint8_t n_tries;   /* how often it was decided again */
+    uint64_t since_ms; /* lease clock: when it was submitted */
     enum op_sync sync;
     struct owner *absent; /* cannot be reached: its instance is to be taken over */
 };
@@ -60,15 +70,15 @@ struct op {
 struct entry {
     struct instance pub; /* first */
     struct wheel_entry timer;
-    struct op *busy;    /* owned; NULL: none */
-    struct tie *tie;    /* owned; NULL: tied to no session, or cut with it */
-    uint64_t retry_ms : 59;  /* lease clock: nothing is proposed again before; 0: none */
-    bool is_cut : 1;       /* the lease, by the end of its session */
-    bool is_undecided : 1; /* a delete of this node may have been done, or may yet be */
-    bool is_unsaved : 1; /* the store failed to take the present state */
-    bool is_placed : 1;    /* of a file: nothing of it is in the store */
-    bool is_place_due : 1; /* it is not yet as its placement says, or that went and it has not gone yet */
-    char folded[];      /* id */
+    struct op *busy;        /* owned; NULL: none */
+    struct tie *tie;        /* owned; NULL: tied to no session, or cut with it */
+    uint64_t retry_ms : 59; /* lease clock: nothing is proposed again before; 0: none */
+    bool is_cut : 1;        /* the lease, by the end of its session */
+    bool is_undecided : 1;  /* a delete of this node may have been done, or may yet be */
+    bool is_unsaved : 1;    /* the store failed to take the present state */
+    bool is_placed : 1;     /* of a file: nothing of it is in the store */
+    bool is_place_due : 1;  /* it is not yet as its placement says, or that went and it has not gone yet */
+    char folded[];          /* id */
 };
 
 /* What a file says of an id. */
@@ -82,10 +92,10 @@ struct placement {
 struct service_entry {
     struct service pub; /* first */
     const struct registry *registry;
-    struct list link;    /* in registry->order */
-    uint32_t n_entries;  /* also reserved and held ones */
-    struct map tags;     /* tag_ref by folded tag, of registered instances and of ops on their way; not made before the
-                            first of them */
+    struct list link;   /* in registry->order */
+    uint32_t n_entries; /* also reserved and held ones */
+    /* tag_ref by folded tag, of registered instances and of ops on their way; not made before the first of them */
+    struct map tags;
     struct description *check_owner; /* block of policy.check, NULL: none */
     struct guard *guard;             /* owned; NULL: without policy.protect_threshold */
     uint64_t old_ttl_until_ms;       /* answers with a TTL of before a reload may be out there until then */
@@ -114,8 +124,8 @@ struct session {
     struct list link;     /* in registry->closing while closed and instances are still to be cut */
     struct list ties;     /* of entries */
     uint64_t id;
-    uint64_t cut_ms;      /* lease clock, once closed: when the leases of its instances end */
-    size_t n_ties;        /* of entries and of ops */
+    uint64_t cut_ms; /* lease clock, once closed: when the leases of its instances end */
+    size_t n_ties;   /* of entries and of ops */
     bool is_closed;
 };
 
@@ -139,15 +149,15 @@ struct registry {
     uint32_t next_epoch;
     struct map services, instances, ops, sessions, reserved;
     struct map placements, resolved; /* not made before the first of them */
-    struct list order;   /* of services */
-    struct list closing; /* sessions */
-    struct list cursors; /* of all walks */
-    struct wheel wheel;  /* of entries */
-    struct wheel guards; /* those that are on */
+    struct list order;               /* of services */
+    struct list closing;             /* sessions */
+    struct list cursors;             /* of all walks */
+    struct wheel wheel;              /* of entries */
+    struct wheel guards;             /* those that are on */
     struct registry_counts counts;
     struct list dead_entries, dead_services; /* effects may point to them until the next step */
-    struct description *dead_desc; /* one at most: a step replaces or removes one description */
-    struct effect unwanted; /* replies to request 0 are written here */
+    struct description *dead_desc;           /* one at most: a step replaces or removes one description */
+    struct effect unwanted;                  /* replies to request 0 are written here */
 
     /* of a shared one */
     bool is_paused;      /* nothing may be promised, and nothing ends */
@@ -183,17 +193,20 @@ static inline bool service_exists(const struct service *s)
 
 /* registry.c: frees what effects of the step before may have pointed to. */
 void registry_bury(struct registry *r);
-/* The op of a request for an instance that should be there; `e` may be NULL. Room for the effects of a refusal is reserved. */
+/* The op of a request for an instance that should be there; `e` may be NULL. Room for the effects of a refusal is
+ * reserved. */
 int request_submit(struct registry *r, const struct event *ev, enum op_cause cause, struct entry *e, uint64_t now_ms,
                    struct effects *out) MUST_CHECK;
 void reply_missed(struct registry *r, const struct event *ev, struct effects *out); /* nobody has it */
 
-/* effects.c: appending never fails after effects_reserve; up to `replies` of the effects may be replies that are errors. */
+/* effects.c: appending never fails after effects_reserve; up to `replies` of the effects may be replies that are
+ * errors. */
 int effects_reserve(struct effects *x, size_t more, size_t replies) MUST_CHECK;
 struct effect *effects_add(struct effects *x, enum effect_type type);
 /* A reply of success with the registry's present revision; its other fields are the caller's to set. */
 struct effect *reply_ok(struct registry *r, struct effects *x, uint64_t request);
-void reply_error(struct registry *r, struct effects *x, uint64_t request, int code, const char *fmt, ...) PRINTF_LIKE(5, 6);
+void reply_error(struct registry *r, struct effects *x, uint64_t request, int code, const char *fmt, ...)
+    PRINTF_LIKE(5, 6);
 void reply_err(struct registry *r, struct effects *x, uint64_t request, const struct err *e);
 void lease_changed(struct effects *x, struct entry *e, uint64_t old_deadline_ms);
 
@@ -201,7 +214,8 @@ void lease_changed(struct effects *x, struct entry *e, uint64_t old_deadline_ms)
 #define FOLDED_MAX 64 /* a folded service name or id with its NUL */
 /* The length, or 0 if `name` is longer than any of ours; out holds the folded name. */
 size_t fold_name(const char *name, char out[FOLDED_MAX]);
-struct service_entry *service_find(const struct registry *r, const char *name); /* also one that does not exist to others */
+/* also one that does not exist to others */
+struct service_entry *service_find(const struct registry *r, const char *name);
 int service_make(struct registry *r, const char *name, struct service_entry **out) MUST_CHECK;
 void service_discard_if_unused(struct registry *r, struct service_entry *s);
 void service_free(struct service_entry *s);
@@ -214,7 +228,8 @@ int entry_make(struct registry *r, struct service_entry *s, const char *id, stru
 /* The same whatever the limits are. ERR_BADARG: no names of ours. ERR_NOMEM. */
 int entry_expect(struct registry *r, const char *service, const char *id, struct entry **out) MUST_CHECK;
 void entry_discard(struct registry *r, struct entry *e); /* registered no more; freed by the next step */
-void entry_discard_if_unused(struct registry *r, struct entry *e); /* after something has failed for which it was made */
+/* after something has failed for which it was made */
+void entry_discard_if_unused(struct registry *r, struct entry *e);
 void entry_free(struct entry *e);
 void entry_set_state(struct registry *r, struct entry *e, enum instance_state state);
 void entry_set_unresolved(struct registry *r, struct entry *e, bool is_unresolved);
@@ -233,7 +248,8 @@ void cursors_leave(struct registry *r, const struct list *node);
 int op_new(enum op_cause cause, struct entry *e, uint64_t request, struct op **out) MUST_CHECK;
 void op_free(struct registry *r, struct op *op); /* gives back all that it holds */
 void op_persist(struct registry *r, struct op *op, enum store_op_kind kind, struct effects *out);
-struct effect *op_send(struct registry *r, struct op *op, enum store_op_kind kind, struct effects *out); /* likewise, of no entry */
+/* likewise, of no entry */
+struct effect *op_send(struct registry *r, struct op *op, enum store_op_kind kind, struct effects *out);
 /* A change of state: to the store, or applied at once where nothing of the instance is in it. The op is consumed. */
 void op_state(struct registry *r, struct op *op, uint64_t now_ms, struct effects *out);
 /* Starts the op now or queues it behind others. On ERR_NOMEM nothing has changed and the op is the caller's. */
@@ -242,36 +258,44 @@ int op_over(struct registry *r, const struct store_news *news, uint64_t now_ms, 
 /* Carries out what the store has committed, or refused. */
 void op_apply(struct registry *r, struct op *op, const struct store_news *news, uint64_t now_ms, struct effects *out);
 void op_recall(struct registry *r, struct op *op); /* there will be no news of it, or none that matters */
-/* Decides it again, before those that wait with it, and settles the entry. What the registry wanted by itself it looks at anew. */
+/* Decides it again, before those that wait with it, and settles the entry. What the registry wanted by itself it looks
+ * at anew. */
 void op_again(struct registry *r, struct op *op, uint64_t now_ms, struct effects *out);
 void revision_grow(struct registry *r, uint64_t from_store);
 struct effect *change_add(struct registry *r, struct effects *out, struct entry *e, enum change_kind kind,
                           enum instance_state old_state);
-/* Does all that is due for an entry that is not busy: requests that waited with `spare` first, then what it wants, then its
- * timer. `spare` (or NULL) is an op to reuse; it is consumed. Effects for it are reserved. Returns ERR_NOMEM if something is left to do; the
- * timer then is due at once. */
+/* Does all that is due for an entry that is not busy: requests that waited with `spare` first, then what it wants, then
+ * its timer. `spare` (or NULL) is an op to reuse; it is consumed. Effects for it are reserved. Returns ERR_NOMEM if
+ * something is left to do; the timer then is due at once. */
 int entry_settle(struct registry *r, struct entry *e, struct op *spare, uint64_t now_ms, struct effects *out);
 
-/* Starting an op of a cause: it is consumed (on its way, or replied and freed), or ERR_NOMEM and nothing has changed. */
+/* Starting an op of a cause: it is consumed (on its way, or replied and freed), or ERR_NOMEM and nothing has
+ * changed. */
 int register_start(struct registry *r, struct op *op, uint64_t now_ms, struct effects *out) MUST_CHECK; /* register.c */
 int renew_start(struct registry *r, struct op *op, uint64_t now_ms, struct effects *out) MUST_CHECK;    /* lease.c */
-int deregister_start(struct registry *r, struct op *op, uint64_t now_ms, struct effects *out) MUST_CHECK; /* removal.c */
-int drain_start(struct registry *r, struct op *op, uint64_t now_ms, struct effects *out) MUST_CHECK;    /* state.c */
-int report_start(struct registry *r, struct op *op, uint64_t now_ms, struct effects *out) MUST_CHECK;   /* checks.c */
+/* removal.c */
+int deregister_start(struct registry *r, struct op *op, uint64_t now_ms, struct effects *out) MUST_CHECK;
+int drain_start(struct registry *r, struct op *op, uint64_t now_ms, struct effects *out) MUST_CHECK;  /* state.c */
+int report_start(struct registry *r, struct op *op, uint64_t now_ms, struct effects *out) MUST_CHECK; /* checks.c */
 
 /* Carrying out what the store committed or refused. Never fail. */
 void put_apply(struct registry *r, struct op *op, const struct store_news *news, uint64_t now_ms, struct effects *out);
-void delete_apply(struct registry *r, struct op *op, const struct store_news *news, uint64_t now_ms, struct effects *out);
-void state_apply(struct registry *r, struct op *op, const struct store_news *news, uint64_t now_ms, struct effects *out);
+void delete_apply(struct registry *r, struct op *op, const struct store_news *news, uint64_t now_ms,
+                  struct effects *out);
+void state_apply(struct registry *r, struct op *op, const struct store_news *news, uint64_t now_ms,
+                 struct effects *out);
 
 /* register.c */
 int register_event(struct registry *r, const struct event *ev, uint64_t now_ms, struct effects *out) MUST_CHECK;
 /* Finds or makes the service and the entry. ERR_LIMIT, ERR_NOMEM. */
-int entry_make_room(struct registry *r, const char *service, const char *id, struct entry **out, struct err *x) MUST_CHECK;
+int entry_make_room(struct registry *r, const char *service, const char *id, struct entry **out,
+                    struct err *x) MUST_CHECK;
 /* A static name that is equal, an id that is a tag, or the other way round. */
-int check_clashes(const struct registry *r, const struct entry *e, const struct description *desc, struct err *x) MUST_CHECK;
+int check_clashes(const struct registry *r, const struct entry *e, const struct description *desc,
+                  struct err *x) MUST_CHECK;
 /* Puts a description in place: tags, checks with the history of equal ones, deadline. `checks` is consumed. */
-void entry_enlist(struct registry *r, struct entry *e, uint64_t now_ms); /* registered for the first time: last of its service */
+/* registered for the first time: last of its service */
+void entry_enlist(struct registry *r, struct entry *e, uint64_t now_ms);
 void entry_install(struct registry *r, struct entry *e, struct description *desc, struct instance_checks *checks,
                    uint64_t now_ms);
 /* Takes all that applying a put of op->desc needs. */
@@ -284,7 +308,8 @@ void put_recall(struct registry *r, struct op *op); /* gives back what put_prepa
 /* Replies that the file must be changed if there is one. Reserved by the caller. */
 bool placement_refuses(struct registry *r, const struct op *op, struct effects *out);
 /* Does what is due: 1, one change or one op on its way; 0, nothing; ERR_NOMEM. `spare` as for entry_settle. */
-int placement_settle(struct registry *r, struct entry *e, struct op **spare, uint64_t now_ms, struct effects *out) MUST_CHECK;
+int placement_settle(struct registry *r, struct entry *e, struct op **spare, uint64_t now_ms,
+                     struct effects *out) MUST_CHECK;
 void placement_row_deleted(struct entry *e); /* the store did, for a placement */
 void placements_free(struct registry *r);
 
@@ -292,7 +317,8 @@ void placements_free(struct registry *r);
 int renew_event(struct registry *r, const struct event *ev, uint64_t now_ms, struct effects *out) MUST_CHECK;
 /* A lease begins now; a closed session cuts it. */
 uint64_t lease_end(const struct registry *r, struct entry *e, bool is_cut, uint64_t now_ms);
-uint64_t lease_slack(const struct registry *r, const struct entry *e); /* for how long it goes on after what was promised */
+/* for how long it goes on after what was promised */
+uint64_t lease_slack(const struct registry *r, const struct entry *e);
 void lease_renew(struct registry *r, struct entry *e, bool is_cut, uint64_t now_ms, struct effects *out);
 int time_event(struct registry *r, uint64_t now_ms, struct effects *out) MUST_CHECK;
 /* When the entry has something to do by itself; while it is busy, never: its completion looks at everything. */
@@ -301,7 +327,7 @@ void entry_arm(struct registry *r, struct entry *e, uint64_t now_ms);
 
 /* session.c */
 int tie_new(struct registry *r, uint64_t session, struct tie **out) MUST_CHECK; /* makes the session if need be */
-void tie_free(struct registry *r, struct tie *t); /* NULL is allowed */
+void tie_free(struct registry *r, struct tie *t);                               /* NULL is allowed */
 static inline bool tie_is_closed(const struct tie *t)
 {
     return t != NULL && t->session->is_closed;
@@ -325,12 +351,13 @@ uint64_t remove_due_ms(const struct entry *e); /* when a `remove=` is over; neve
 int checks_lapse(struct entry *e, uint64_t now_ms) MUST_CHECK;
 int probe_event(struct registry *r, const struct event *ev, uint64_t now_ms, struct effects *out) MUST_CHECK;
 void check_begin(struct check_state *c, const struct check_spec *spec, uint64_t now_ms);
-/* Room for the checks of an instance with this description, or for one of its service; nothing in it until checks_own. */
+/* Room for the checks of an instance with this description, or for one of its service; nothing in it until
+ * checks_own. */
 int checks_room(const struct description *d, struct instance_checks **out) MUST_CHECK;
 void checks_own(struct instance_checks *checks, struct description *owner, uint32_t epoch); /* takes a reference */
 void checks_replace(struct entry *e, struct instance_checks *checks); /* those that the entry had are freed */
-void checks_clear(struct instance_checks *checks); /* leaves none, and `health`; NULL is allowed */
-void checks_free(struct instance_checks *checks);  /* NULL is allowed */
+void checks_clear(struct instance_checks *checks);                    /* leaves none, and `health`; NULL is allowed */
+void checks_free(struct instance_checks *checks);                     /* NULL is allowed */
 
 /* As if each had last said what makes this state; nothing, if checks do not make it. NULL is allowed. */
 void checks_presume(struct instance_checks *checks, enum instance_state state);
@@ -340,10 +367,12 @@ void entry_leave(struct registry *r, struct entry *e, enum change_kind kind, uin
 enum change_kind leave_kind(enum op_cause cause);
 
 /* pass.c: requests in a shared registry */
-/* What only a shared registry has to decide before it starts an op. 1: it is consumed; 0: it goes on as in any other. ERR_NOMEM. */
+/* What only a shared registry has to decide before it starts an op. 1: it is consumed; 0: it goes on as in any other.
+ * ERR_NOMEM. */
 int shared_start(struct registry *r, struct op *op, uint64_t now_ms, struct effects *out) MUST_CHECK;
 /* What became of an op of an entry. True: it is consumed. */
-bool shared_over(struct registry *r, struct op *op, const struct store_news *news, uint64_t now_ms, struct effects *out);
+bool shared_over(struct registry *r, struct op *op, const struct store_news *news, uint64_t now_ms,
+                 struct effects *out);
 int sync_event(struct registry *r, const struct event *ev, struct effects *out) MUST_CHECK;
 void syncs_free(struct registry *r);
 
@@ -374,13 +403,15 @@ void guard_count(struct entry *e); /* after its state or is_draining has changed
  * one effect, for which there is room. */
 void guard_follow(struct registry *r, struct service_entry *s, bool may_begin, uint64_t now_ms, struct effects *out);
 /* The same after the service's policy has changed; s->guard is there if there is a threshold now. */
-void guard_configured(struct registry *r, struct service_entry *s, bool may_begin, uint64_t now_ms, struct effects *out);
+void guard_configured(struct registry *r, struct service_entry *s, bool may_begin, uint64_t now_ms,
+                      struct effects *out);
 /* Ends those whose time is over, at most `max` of them. Returns how many, or ERR_NOMEM if none could be. */
 int guards_run(struct registry *r, uint32_t max, uint64_t now_ms, struct effects *out) MUST_CHECK;
 
 /* policy.c */
 /* Appends a change that is of no instance. */
-struct effect *service_changed(const struct registry *r, struct service_entry *s, enum change_kind kind, struct effects *out);
+struct effect *service_changed(const struct registry *r, struct service_entry *s, enum change_kind kind,
+                               struct effects *out);
 /* A block that holds one check, to be referenced like the description of an instance. */
 int check_block_new(const struct check_spec *spec, struct description **out) MUST_CHECK;
 void reserved_free(struct map *names); /* entries and buckets */

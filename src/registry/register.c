@@ -30,7 +30,8 @@ static int check_lease(const struct registry_options *o, uint32_t lease_ms, stru
     return err_set(e, ERR_BADARG, "TTL %s: from %s to %s is expected", duration_format(lease_ms, given), min, max);
 }
 
-/* What is there as long as its key in etcd is made for that key alone. Others may repeat what LIST has shown, and nothing more. */
+/* What is there as long as its key in etcd is made for that key alone. Others may repeat what LIST has shown, and
+ * nothing more. */
 static int check_mark(const struct registry *r, const struct event *ev, struct err *e)
 {
     const struct description *desc = ev->u.reg.desc;
@@ -39,7 +40,8 @@ static int check_mark(const struct registry *r, const struct event *ev, struct e
     const struct instance *there = registry_find(r, ev->service, desc->id);
     if (there != NULL && description_is_same(there->desc, desc))
         return 0;
-    return err_set(e, ERR_BADARG, "metadata \"%s\": it is for what [etcd] import makes of a key; change the key, or leave it out",
+    return err_set(e, ERR_BADARG,
+                   "metadata \"%s\": it is for what [etcd] import makes of a key; change the key, or leave it out",
                    META_ETCD_KEY);
 }
 
@@ -73,8 +75,10 @@ int check_clashes(const struct registry *r, const struct entry *e, const struct 
 {
     const char *service = e->pub.service->name, *id = desc->id;
     if (is_reserved(r, service, NULL))
-        return err_set(x, ERR_BADARG, "service \"%s\": a static name of the zone is equal, or the domain of another cluster; choose another name",
-                       service);
+        return err_set(
+            x, ERR_BADARG,
+            "service \"%s\": a static name of the zone is equal, or the domain of another cluster; choose another name",
+            service);
     if (is_reserved(r, service, id))
         return err_set(x, ERR_BADARG, "id \"%s\": the static name %s.%s of the zone is equal; choose another id", id,
                        id, service);

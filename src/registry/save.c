@@ -39,10 +39,9 @@ int registry_save(const struct registry *r, uint64_t now_ms, int (*each)(const s
                   void *arg)
 {
     int rc = 0;
-    for (const struct service *s = registry_each(r, NULL); rc == 0 && s != NULL; s = registry_each(r, s)) {
+    for (const struct service *s = registry_each(r, NULL); rc == 0 && s != NULL; s = registry_each(r, s))
         for (struct list *at = s->ordered.next; rc == 0 && at != &s->ordered; at = at->next)
             rc = save_instance(r, CONTAINER_OF(at, struct instance, link), each, arg);
-    }
     return rc == 0 ? save_holds(r, now_ms, each, arg) : rc;
 }
 

@@ -109,8 +109,8 @@ void service_discard_if_unused(struct registry *r, struct service_entry *s)
 
 /* ── entries ── */
 
-/* All instances are in one map, by service and id: a renewal then touches the instance and not, on its way to it, a map of
- * the service. The hash of the service's name is the key for hashing its ids. */
+/* All instances are in one map, by service and id: a renewal then touches the instance and not, on its way to it, a map
+ * of the service. The hash of the service's name is the key for hashing its ids. */
 static uint64_t id_hash(uint64_t service_hash, const char *folded, size_t len)
 {
     return hash_bytes(folded, len, service_hash);

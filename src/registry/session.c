@@ -3,9 +3,9 @@
  * The happy path: the first REGISTER with SESSION makes the session, each committed one ties its instance to it, the
  * end of the connection cuts the leases of all of them to the grace.
  *
- * What can go wrong: the connection ends while its registrations are on their way: their ties belong to a closed session
- * by then, and they are cut when they are applied. The connection owns very many: they are cut in slices, by the steps
- * of EVENT_TIME that follow; who renews before its turn comes has renewed after the end, and is not cut. */
+ * What can go wrong: the connection ends while its registrations are on their way: their ties belong to a closed
+ * session by then, and they are cut when they are applied. The connection owns very many: they are cut in slices, by
+ * the steps of EVENT_TIME that follow; who renews before its turn comes has renewed after the end, and is not cut. */
 #include "registry/private.h"
 
 #include <stdlib.h>

@@ -6,8 +6,8 @@
  * applied, and the store is offered the state again each second until it takes it. */
 #include "registry/private.h"
 
-/* Beyond the TTL: caches that count in whole seconds, as nginx's, use an answer for up to one more, and who used it in the last
- * moment is still on the way. */
+/* Beyond the TTL: caches that count in whole seconds, as nginx's, use an answer for up to one more, and who used it in
+ * the last moment is still on the way. */
 enum { LATECOMERS_S = 2 };
 
 /* Seconds until nobody uses an answer that names the instance: the TTL of now, or a longer one from before a reload. */

@@ -1,5 +1,5 @@
-/* The store that keeps nothing longer than its process: for --dev and tests. It only turns each op into the news that it is done, which waits in a ring
- * until it is polled, so that its user sees the same asynchrony as with a disk.
+/* The store that keeps nothing longer than its process: for --dev and tests. It only turns each op into the news that
+ * it is done, which waits in a ring until it is polled, so that its user sees the same asynchrony as with a disk.
  *
  * What can go wrong: the ring cannot grow; the op is then not taken. */
 #include <stdlib.h>

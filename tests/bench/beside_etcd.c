@@ -207,8 +207,10 @@ static int visible(struct ev_loop *loop, char **argv)
     static struct latency warm, etcd, registry;
     int count = atoi(argv[0]);
     double pause_s = atof(argv[1]) / 1e6;
-    struct visible v = {
-        .loop = loop, .a = client(loop, argv[2]), .node_a = connect_to(argv[4], SOCK_STREAM), .node_b = connect_to(argv[5], SOCK_STREAM)};
+    struct visible v = {.loop = loop,
+                        .a = client(loop, argv[2]),
+                        .node_a = connect_to(argv[4], SOCK_STREAM),
+                        .node_b = connect_to(argv[5], SOCK_STREAM)};
     struct etcd *b = client(loop, argv[3]);
     ev_io ios[2];
     for (int i = 0; i < 2; i++) {
@@ -337,7 +339,8 @@ static void write_batch(struct writer *w)
             .type = ETCD_PUT, .key = keys[i], .key_len = (size_t)len, .value = value, .value_len = sizeof(value)};
         if (w->all->count > 0) {
             ops[i].value = addresses[i];
-            ops[i].value_len = (size_t)snprintf(addresses[i], WORD_MAX, "10.%u.%u.%u:80", n >> 16 & 255, n >> 8 & 255, n & 255);
+            ops[i].value_len =
+                (size_t)snprintf(addresses[i], WORD_MAX, "10.%u.%u.%u:80", n >> 16 & 255, n >> 8 & 255, n & 255);
         }
     }
     w->all->on_their_way++;

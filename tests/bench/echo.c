@@ -41,14 +41,12 @@ static int open_socket(void)
 
 static bool read_sizes(int argc, char **argv)
 {
-    for (unsigned i = 0; i <= SLOT_STRIDE; i++) {
+    for (unsigned i = 0; i <= SLOT_STRIDE; i++)
         sizes[i] = (uint16_t)i;
-    }
     for (int i = 2; i < argc; i++) {
         unsigned length, size;
-        if (sscanf(argv[i], "%u:%u", &length, &size) != 2 || length > SLOT_STRIDE || size > SLOT_STRIDE) {
+        if (sscanf(argv[i], "%u:%u", &length, &size) != 2 || length > SLOT_STRIDE || size > SLOT_STRIDE)
             return false;
-        }
         sizes[length] = (uint16_t)size;
     }
     return argc > 1;
@@ -69,9 +67,8 @@ int main(int argc, char **argv)
                 .msg_name = &peers[i], .msg_namelen = sizeof(peers[i]), .msg_iov = &iov[i], .msg_iovlen = 1};
         }
         int n = recvmmsg(fd, msgs, BATCH, MSG_WAITFORONE, NULL);
-        for (int i = 0; i < n; i++) {
+        for (int i = 0; i < n; i++)
             iov[i].iov_len = sizes[msgs[i].msg_len];
-        }
         for (int at = 0; at < n;) {
             int sent = sendmmsg(fd, msgs + at, (unsigned)(n - at), 0);
             at += sent > 0 ? sent : 1;

@@ -110,17 +110,15 @@ static uint32_t any_name(const struct queries *q)
 static void write_fresh(uint8_t *letters)
 {
     uint32_t number = n_fresh++;
-    for (int i = 0; i < FRESH; i++, number >>= 4) {
+    for (int i = 0; i < FRESH; i++, number >>= 4)
         letters[i] = (uint8_t)('a' + (number & 15));
-    }
 }
 
 static void lanes_close(void)
 {
     for (int i = 0; i < n_lanes; i++) {
-        if (lanes[i].fd > 0) {
+        if (lanes[i].fd > 0)
             close(lanes[i].fd);
-        }
         memset(&lanes[i], 0, sizeof(lanes[i]));
     }
 }
@@ -160,16 +158,14 @@ static void ask(struct lane *l, const uint32_t *names, unsigned n, uint64_t due_
     for (unsigned i = 0; i < n; i++) {
         const struct query *q = queries_at(l->queries, names[i]);
         struct asked *a = &l->asked[l->next_id % slots];
-        if (a->open) {
+        if (a->open)
             give_up(l, a);
-        }
         *a = (struct asked){.due_ns = due_ns, .name = names[i], .id = l->next_id, .open = true};
         memcpy(out[i], q->bytes, q->len);
         out[i][0] = (uint8_t)(l->next_id >> 8);
         out[i][1] = (uint8_t)l->next_id;
-        if (l->is_fresh) {
+        if (l->is_fresh)
             write_fresh(out[i] + FRESH_AT);
-        }
         out_iov[i].iov_len = q->len;
         l->next_id++;
     }
@@ -177,9 +173,8 @@ static void ask(struct lane *l, const uint32_t *names, unsigned n, uint64_t due_
     l->tally->sent += n;
     for (unsigned at = 0; at < n;) {
         int sent = sendmmsg(l->fd, out_msgs + at, n - at, 0);
-        if (sent < 0 && errno != EINTR && errno != ECONNREFUSED) {
+        if (sent < 0 && errno != EINTR && errno != ECONNREFUSED)
             return; /* given up by and by, as if lost on the way */
-        }
         at += sent > 0 ? (unsigned)sent : 0;
     }
 }
@@ -224,11 +219,10 @@ static void take(struct lane *l, const uint8_t *answer, size_t len, uint64_t at_
     a->open = false;
     l->open--;
     l->tally->answers++;
-    if (!is_right(answer, len, q)) {
+    if (!is_right(answer, len, q))
         l->tally->wrong++;
-    } else if (warm != NULL) {
+    else if (warm != NULL)
         note_warm(a, q, len);
-    }
     latency_add(&l->tally->latency, at_ns > a->due_ns ? at_ns - a->due_ns : 0);
 }
 
@@ -237,24 +231,20 @@ static unsigned hear(struct lane *l)
 {
     upstream_serve(&upstream);
     int n = recvmmsg(l->fd, in_msgs, BATCH, 0, NULL);
-    if (n <= 0) {
+    if (n <= 0)
         return 0;
-    }
     uint64_t at_ns = now_ns();
-    for (int i = 0; i < n; i++) {
+    for (int i = 0; i < n; i++)
         take(l, in[i], in_msgs[i].msg_len, at_ns);
-    }
     return (unsigned)n;
 }
 
 static void give_up_all(void)
 {
     for (int i = 0; i < n_lanes; i++) {
-        for (unsigned s = 0; s < slots && lanes[i].open > 0; s++) {
-            if (lanes[i].asked[s].open) {
+        for (unsigned s = 0; s < slots && lanes[i].open > 0; s++)
+            if (lanes[i].asked[s].open)
                 give_up(&lanes[i], &lanes[i].asked[s]);
-            }
-        }
     }
 }
 
@@ -266,9 +256,8 @@ static void drain(void)
             hear(&lanes[i]);
             open += lanes[i].open;
         }
-        if (open == 0) {
+        if (open == 0)
             break;
-        }
     }
     give_up_all();
 }
@@ -297,16 +286,14 @@ static void saturate(uint16_t port, double seconds, unsigned window, bool is_fre
     unsigned each = (window + SOCKETS - 1) / SOCKETS;
     each = each < SLOTS_FEW / 2 ? each : SLOTS_FEW / 2;
     lanes_open(port, SLOTS_FEW, SOCKETS);
-    for (int i = 0; i < SOCKETS; i++) {
+    for (int i = 0; i < SOCKETS; i++)
         lanes[i].is_fresh = is_fresh;
-    }
     uint64_t start = now_ns(), end = start + (uint64_t)(seconds * 1e9), now = start, heard = start;
     for (; now < end; now = now_ns()) {
         for (int i = 0; i < SOCKETS; i++) {
             struct lane *l = &lanes[i];
-            if (hear(l) > 0) {
+            if (hear(l) > 0)
                 heard = now;
-            }
             while (l->open < each) {
                 unsigned room = each - l->open;
                 ask_any(l, room < BATCH ? room : BATCH, now);
@@ -333,9 +320,8 @@ static void keep_to(struct schedule *s)
 {
     for (uint64_t now = now_ns(); s->n < s->total; s->n++) {
         uint64_t due = s->start_ns + (uint64_t)((double)s->n * 1e9 / s->rate);
-        if (due > now) {
+        if (due > now)
             break;
-        }
         ask_any(&s->lanes[s->n % SOCKETS], 1, due);
     }
 }
@@ -352,9 +338,8 @@ static void pace(uint16_t port, double seconds, double rate, double rate_of_othe
     while (s.n < s.total) {
         keep_to(&s);
         keep_to(&beside);
-        for (int i = 0; i < n_lanes; i++) {
+        for (int i = 0; i < n_lanes; i++)
             hear(&lanes[i]);
-        }
     }
     double took = (double)(now_ns() - start) / 1e9;
     drain();
@@ -368,15 +353,13 @@ static void warm_pass(struct lane *l)
     uint32_t names[BATCH];
     unsigned n = 0;
     for (size_t i = 0; i <= queries.n; i++) {
-        if (i < queries.n && !warm[i]) {
+        if (i < queries.n && !warm[i])
             names[n++] = (uint32_t)i;
-        }
         if (n == BATCH / 2 || i == queries.n) {
             ask(l, names, n, now_ns());
             n = 0;
-            for (uint64_t end = now_ns() + PATIENCE_NS; l->open > 0 && now_ns() < end;) {
+            for (uint64_t end = now_ns() + PATIENCE_NS; l->open > 0 && now_ns() < end;)
                 hear(l);
-            }
         }
     }
     give_up_all();
@@ -450,18 +433,16 @@ int main(int argc, char **argv)
         return 2;
     }
     queries_read(&queries, argv[1]);
-    if (argc == 3) {
+    if (argc == 3)
         queries_read(&others, argv[2]);
-    }
     for (int i = 0; i < BATCH; i++) {
         out_iov[i] = (struct iovec){.iov_base = out[i]};
         in_iov[i] = (struct iovec){.iov_base = in[i], .iov_len = ANSWER_MAX};
         out_msgs[i].msg_hdr = (struct msghdr){.msg_iov = &out_iov[i], .msg_iovlen = 1};
         in_msgs[i].msg_hdr = (struct msghdr){.msg_iov = &in_iov[i], .msg_iovlen = 1};
     }
-    while (fgets(line, sizeof(line), stdin) != NULL) {
+    while (fgets(line, sizeof(line), stdin) != NULL)
         obey(line);
-    }
     lanes_close();
     return 0;
 }

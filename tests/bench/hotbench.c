@@ -24,7 +24,7 @@ struct row {
     uint32_t n_instances;
     uint16_t type;
     bool has_edns, is_tcp, is_missing, has_cookie, is_cookie_answered;
-    bool is_outside; /* a name of others, whose answer is in the forwarder's cache */
+    bool is_outside;  /* a name of others, whose answer is in the forwarder's cache */
     bool has_regions; /* there are four, with so many instances in each; the clients are in one of them */
     bool is_spilling; /* where half of the instances failed */
 };
@@ -33,7 +33,8 @@ static const struct row rows[] = {
     {"a-1", .n_instances = 1, .type = DNS_A},
     {"a-1-edns", .n_instances = 1, .type = DNS_A, .has_edns = true},
     {"a-1-cookie", .n_instances = 1, .type = DNS_A, .has_edns = true, .has_cookie = true},
-    {"a-1-cookie-answered", .n_instances = 1, .type = DNS_A, .has_edns = true, .has_cookie = true, .is_cookie_answered = true},
+    {"a-1-cookie-answered", .n_instances = 1, .type = DNS_A, .has_edns = true, .has_cookie = true,
+     .is_cookie_answered = true},
     {"a-1-short-name", .service = "web", .n_instances = 1, .type = DNS_A},
     {"a-3", .n_instances = 3, .type = DNS_A},
     {"a-10", .n_instances = 10, .type = DNS_A},
@@ -114,11 +115,10 @@ static void populate_regions(const struct row *row)
 
 static void populate(const struct row *row)
 {
-    scene_init(&scene, &(struct scene_options){.regions = regions(row),
-                                               .policy = {.ttl_s = 5,
-                                                          .answer = ANSWER_ALL,
-                                                          .order = ORDER_ROTATE,
-                                                          .on_empty = ON_EMPTY_NODATA}});
+    scene_init(&scene,
+               &(struct scene_options){
+                   .regions = regions(row),
+                   .policy = {.ttl_s = 5, .answer = ANSWER_ALL, .order = ORDER_ROTATE, .on_empty = ON_EMPTY_NODATA}});
     for (uint32_t s = 0; s < (row->n_services > 0 ? row->n_services : 1); s++) {
         char service[64], id[16], address[32];
         service_name(row, s, service);
@@ -131,7 +131,8 @@ static void populate(const struct row *row)
         }
     }
     must(scene_flush(&scene) == 0);
-    for (uint32_t s = 0; s < (row->n_services > 0 ? row->n_services : 1); s++) { /* names are built when they are asked for */
+    /* names are built when they are asked for */
+    for (uint32_t s = 0; s < (row->n_services > 0 ? row->n_services : 1); s++) {
         char service[64], name[128];
         service_name(row, s, service);
         snprintf(name, sizeof(name), "%s.service.local", service);
@@ -214,11 +215,12 @@ static void prepare(struct bench *b)
         size_t len = random_query(b->row, query);
         uint8_t *packet = b->packets + i * (b->cap + 64);
         memcpy(packet, query, len);
-        b->items[i] = (struct answer_item){.packet = packet,
-                                           .len = len,
-                                           .cap = b->cap,
-                                           .client = {b->row->is_cookie_answered ? &cookies : NULL, address, 4},
-                                           .for_outside = b->row->is_outside ? OUTSIDE_IS_FORWARDED : OUTSIDE_IS_REFUSED};
+        b->items[i] =
+            (struct answer_item){.packet = packet,
+                                 .len = len,
+                                 .cap = b->cap,
+                                 .client = {b->row->is_cookie_answered ? &cookies : NULL, address, 4},
+                                 .for_outside = b->row->is_outside ? OUTSIDE_IS_FORWARDED : OUTSIDE_IS_REFUSED};
     }
 }
 

@@ -1,8 +1,8 @@
 /* Load for an HTTP server: http_load HOST PORT CONNECTIONS SECONDS METHOD TARGET [BODY]
  *
- * Each connection has one request on its way. "@" in target and body is the number of the request. With 0 seconds each sends one
- * request only: "waiting" is printed when all are sent, and the program ends when all have a reply, which for a stream of
- * events is its first change. The last line is JSON: requests, seconds, errors (replies other than 200). */
+ * Each connection has one request on its way. "@" in target and body is the number of the request. With 0 seconds each
+ * sends one request only: "waiting" is printed when all are sent, and the program ends when all have a reply, which for
+ * a stream of events is its first change. The last line is JSON: requests, seconds, errors (replies other than 200). */
 #include "config.h" /* _GNU_SOURCE */
 
 #include <arpa/inet.h>
@@ -54,12 +54,11 @@ static double now_s(void)
 static size_t expand(const char *from, unsigned long number, char *out)
 {
     size_t len = 0;
-    for (; *from != '\0' && len < REQUEST_MAX / 2; from++) {
+    for (; *from != '\0' && len < REQUEST_MAX / 2; from++)
         if (*from == '@')
             len += (size_t)sprintf(out + len, "%lu", number);
         else
             out[len++] = *from;
-    }
     out[len] = '\0';
     return len;
 }
@@ -70,8 +69,8 @@ static void send_next(struct load *l, struct connection *c)
     expand(l->target, l->sent, target);
     size_t len = expand(l->body, l->sent, body);
     l->sent++;
-    int n = snprintf(request, sizeof(request), "%s %s HTTP/1.1\r\nHost: bench\r\nContent-Length: %zu\r\n\r\n%s", l->method,
-                     target, len, body);
+    int n = snprintf(request, sizeof(request), "%s %s HTTP/1.1\r\nHost: bench\r\nContent-Length: %zu\r\n\r\n%s",
+                     l->method, target, len, body);
     if (send(c->fd, request, (size_t)n, MSG_NOSIGNAL) != n)
         die("send");
 }

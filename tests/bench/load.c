@@ -2,10 +2,11 @@
  *
  *     load [-c CONNECTIONS] [-w WINDOW] TO WHAT FIRST COUNT RATE SECONDS [WORD...]
  *
- * TO is a port of 127.0.0.1, or the path of a Unix socket. A connection has at most WINDOW requests on their way; with 1 it waits for each answer.
- * WHAT is one of the rows of `kinds`. The instances are numbered; each request is about the next one of FIRST ... FIRST
- * + COUNT - 1, in circles. RATE requests a second, on schedule; 0: as fast as the server takes them. Ends after
- * SECONDS, or after one circle if that is 0. WORDs are appended to each REGISTER. Prints a line of JSON.
+ * TO is a port of 127.0.0.1, or the path of a Unix socket. A connection has at most WINDOW requests on their way; with
+ * 1 it waits for each answer. WHAT is one of the rows of `kinds`. The instances are numbered; each request is about the
+ * next one of FIRST ... FIRST + COUNT - 1, in circles. RATE requests a second, on schedule; 0: as fast as the server
+ * takes them. Ends after SECONDS, or after one circle if that is 0. WORDs are appended to each REGISTER. Prints a line
+ * of JSON.
  *
  * Instance i is of service svc-<i / 10> (with six digits; "big" for big, flap and pass), with the address 10.x.y.z made
  * of the 21 lower bits of i, seven in each of x, y, z, plus 100: so that all names of a kind have one length. Its id is
@@ -117,9 +118,8 @@ static int write_churn(const struct load *l, char *to, uint64_t k)
 static int write_mix(const struct load *l, char *to, uint64_t k)
 {
     uint64_t step = k / 4, i = step * STRIDE % l->n;
-    if (k % 2 == 0) {
+    if (k % 2 == 0)
         return write_renew(l, to, k % 4 == 0 ? i : i + l->n / 2);
-    }
     return k % 4 == 1 ? write_replace(l, to, step / l->n * l->n + i) : write_churn(l, to, step);
 }
 
@@ -171,29 +171,25 @@ static void reply_done(struct connection *c)
 
 static void note_error(struct load *l, const char *line)
 {
-    if (l->errors++ > 0) {
+    if (l->errors++ > 0)
         return;
-    }
     snprintf(l->first_error, sizeof(l->first_error), "%.200s", line);
-    for (char *c = strpbrk(l->first_error, "\"\\"); c != NULL; c = strpbrk(c, "\"\\")) {
+    for (char *c = strpbrk(l->first_error, "\"\\"); c != NULL; c = strpbrk(c, "\"\\"))
         *c = '\''; /* it becomes JSON */
-    }
 }
 
 /* RESP2: each line is one part of a reply, an array announces more parts, a bulk string has bytes behind its line. */
 static void take_line(struct connection *c)
 {
     c->parts = c->parts > 0 ? c->parts - 1 : 0;
-    if (c->line[0] == '*') {
+    if (c->line[0] == '*')
         c->parts += strtoul(c->line + 1, NULL, 10);
-    } else if (c->line[0] == '$' && c->line[1] != '-') {
+    else if (c->line[0] == '$' && c->line[1] != '-')
         c->skip = strtoul(c->line + 1, NULL, 10) + 2;
-    } else if (c->line[0] == '-') {
+    else if (c->line[0] == '-')
         note_error(c->load, c->line);
-    }
-    if (c->parts == 0) {
+    if (c->parts == 0)
         reply_done(c);
-    }
 }
 
 static void take(struct connection *c, const char *at, size_t len)
@@ -247,9 +243,8 @@ static void make_requests(struct connection *c)
 static void flush(struct connection *c)
 {
     ssize_t n = c->out_len > 0 ? send(c->fd, c->out, c->out_len, MSG_NOSIGNAL | MSG_DONTWAIT) : 0;
-    if (n < 0 && errno != EAGAIN) {
+    if (n < 0 && errno != EAGAIN)
         die("send");
-    }
     if (n > 0) {
         memmove(c->out, c->out + n, c->out_len - (size_t)n);
         c->out_len -= (size_t)n;
@@ -288,9 +283,8 @@ static void wait_and_hear(const struct load *l, int wait_ms)
     }
     for (int i = 0; i < ready; i++) {
         struct connection *c = events[i].data.ptr;
-        if (events[i].events & (EPOLLIN | EPOLLHUP | EPOLLERR)) {
+        if (events[i].events & (EPOLLIN | EPOLLHUP | EPOLLERR))
             hear(c);
-        }
         speak(c);
     }
 }
@@ -299,9 +293,8 @@ static void wait_and_hear(const struct load *l, int wait_ms)
 static void send_due(struct load *l, struct connection *all, uint64_t due)
 {
     l->due = due;
-    for (size_t i = 0; i < l->n_connections && l->sent < due; i++) {
+    for (size_t i = 0; i < l->n_connections && l->sent < due; i++)
         speak(&all[i]);
-    }
 }
 
 /* At a rate the requests of each millisecond are sent together. */
@@ -323,9 +316,8 @@ static void run(struct load *l, struct connection *all, double rate, double seco
         wait_and_hear(l, is_early ? 0 : PATIENCE_MS);
     }
     l->due = l->sent; /* no more */
-    while (l->replies < l->sent) {
+    while (l->replies < l->sent)
         wait_and_hear(l, PATIENCE_MS);
-    }
     printf("{\"seconds\": %.6f, \"requests\": %llu, \"errors\": %llu, \"longest_ms\": %.1f, \"first_error\": \"%s\"}\n",
            (double)(now_ns() - start) / 1e9, (unsigned long long)l->replies, (unsigned long long)l->errors,
            (double)l->longest_ns / 1e6, l->first_error);
@@ -334,9 +326,8 @@ static void run(struct load *l, struct connection *all, double rate, double seco
 static int connect_to(const struct sockaddr *to, socklen_t len)
 {
     int fd = socket(to->sa_family, SOCK_STREAM | SOCK_CLOEXEC, 0);
-    if (fd < 0 || connect(fd, to, len) != 0) {
+    if (fd < 0 || connect(fd, to, len) != 0)
         die("connect");
-    }
     return fd;
 }
 
@@ -359,9 +350,8 @@ static const char *join(char **words, int n)
 {
     static char all[REQUEST_MAX / 2];
     size_t len = 0;
-    for (int i = 0; i < n && len < sizeof(all); i++) {
+    for (int i = 0; i < n && len < sizeof(all); i++)
         len += (size_t)snprintf(all + len, sizeof(all) - len, " %s", words[i]);
-    }
     if (len >= sizeof(all)) {
         fprintf(stderr, "load: too many words\n");
         exit(2);
@@ -378,17 +368,15 @@ static int usage(void)
 static struct connection *connect_all(struct load *l, const char *to)
 {
     struct connection *all = calloc(l->n_connections, sizeof(*all));
-    if (all == NULL) {
+    if (all == NULL)
         die("memory");
-    }
     l->epoll_fd = epoll_create1(EPOLL_CLOEXEC);
     for (size_t i = 0; i < l->n_connections; i++) {
         struct epoll_event changes = {.events = EPOLLIN | EPOLLOUT | EPOLLET, .data.ptr = &all[i]};
         all[i].load = l;
         all[i].fd = to[0] == '/' ? connect_path(to) : connect_port((uint16_t)atoi(to));
-        if (epoll_ctl(l->epoll_fd, EPOLL_CTL_ADD, all[i].fd, &changes) != 0) {
+        if (epoll_ctl(l->epoll_fd, EPOLL_CTL_ADD, all[i].fd, &changes) != 0)
             die("epoll");
-        }
     }
     return all;
 }
@@ -397,22 +385,18 @@ int main(int argc, char **argv)
 {
     static struct load l = {.n_connections = 1, .window = OPEN_MAX};
     for (int option; (option = getopt(argc, argv, "+c:w:")) != -1;) {
-        if (option == '?') {
+        if (option == '?')
             return usage();
-        }
         *(option == 'c' ? &l.n_connections : &l.window) = strtoul(optarg, NULL, 10);
     }
     argv += optind;
     argc -= optind;
-    for (size_t i = 0; argc >= 6 && i < sizeof(kinds) / sizeof(kinds[0]); i++) {
-        if (strcmp(kinds[i].name, argv[1]) == 0) {
+    for (size_t i = 0; argc >= 6 && i < sizeof(kinds) / sizeof(kinds[0]); i++)
+        if (strcmp(kinds[i].name, argv[1]) == 0)
             l.write = kinds[i].write;
-        }
-    }
     l.n = argc >= 6 ? strtoull(argv[3], NULL, 10) : 0;
-    if (l.write == NULL || l.n == 0 || l.n_connections - 1 >= CONNECTIONS_MAX || l.window - 1 >= OPEN_MAX) {
+    if (l.write == NULL || l.n == 0 || l.n_connections - 1 >= CONNECTIONS_MAX || l.window - 1 >= OPEN_MAX)
         return usage();
-    }
     l.epoch = (uint64_t)time(NULL);
     l.first = strtoull(argv[2], NULL, 10);
     l.words = join(argv + 6, argc - 6);

@@ -1,6 +1,6 @@
-/* What it costs the control thread to tell somebody that a rack has failed: the longest stretch, which is how long everything else waits.
- * `make bench-notify` prints a table. The receivers hang for ten minutes: nothing comes back from them, until each try is given up. Then they
- * hear of all of it, and somebody silences them. */
+/* What it costs the control thread to tell somebody that a rack has failed: the longest stretch, which is how long
+ * everything else waits. `make bench-notify` prints a table. The receivers hang for ten minutes: nothing comes back
+ * from them, until each try is given up. Then they hear of all of it, and somebody silences them. */
 #include <stdio.h>
 #include <string.h>
 #include <time.h>
@@ -26,7 +26,7 @@ struct story {
         const char *notifier;
         uint64_t id, ends_ms;
     } ways[NOTIFIERS]; /* id 0: free */
-    bool is_up; /* the receivers */
+    bool is_up;        /* the receivers */
     unsigned sent, kept, bytes;
     double longest_s, change_s; /* of a turn; of all changes */
 };
@@ -40,7 +40,8 @@ static double cpu_s(void)
 
 static struct core_time now(const struct story *s)
 {
-    return (struct core_time){.mono_ms = s->scene.now_ms, .now_ms = s->scene.now_ms, .wall_us = 1700000000000000 + s->scene.now_ms * 1000};
+    return (struct core_time){
+        .mono_ms = s->scene.now_ms, .now_ms = s->scene.now_ms, .wall_us = 1700000000000000 + s->scene.now_ms * 1000};
 }
 
 static void on_change(void *arg, const struct effect *x)
@@ -83,7 +84,8 @@ static void turn(struct story *s)
         uint64_t id = s->ways[i].id;
         s->ways[i].id = id != 0 && s->ways[i].ends_ms <= t.mono_ms ? 0 : id;
         if (id != s->ways[i].id)
-            notify_sent(s->notify, s->ways[i].notifier, id, &(struct notify_outcome){.code = s->is_up ? 0 : ERR_IO, .why = "timeout"}, &t);
+            notify_sent(s->notify, s->ways[i].notifier, id,
+                        &(struct notify_outcome){.code = s->is_up ? 0 : ERR_IO, .why = "timeout"}, &t);
     }
     notify_turn(s->notify, &t);
     double took = cpu_s() - from;
@@ -120,7 +122,8 @@ static void run(const struct row *r, const struct config *c)
     char service[32], id[32];
     memset(&s, 0, sizeof(s));
     scene_init(&s.scene, &(struct scene_options){0});
-    must(notices_new(1000, 7, s.scene.registry, &s.notices) == 0 && notify_new(&hooks, s.notices, "node", &s.notify) == 0);
+    must(notices_new(1000, 7, s.scene.registry, &s.notices) == 0 &&
+         notify_new(&hooks, s.notices, "node", &s.notify) == 0);
     struct core_time t = now(&s);
     notify_configure(s.notify, c->notify, c->n_notify, &t);
     notify_lead(s.notify, true, &t);
@@ -145,8 +148,8 @@ static void run(const struct row *r, const struct config *c)
     pass(&s, STORY_MS);
     silence(&s, r->silences + 1);
     pass(&s, STORY_MS);
-    printf("%10u %9u %13.2f %12.2f %8u %7u %9u\n", r->instances, r->silences, s.longest_s * 1e3, s.change_s * 1e6 / r->instances, s.sent,
-           s.kept, s.bytes / 1024);
+    printf("%10u %9u %13.2f %12.2f %8u %7u %9u\n", r->instances, r->silences, s.longest_s * 1e3,
+           s.change_s * 1e6 / r->instances, s.sent, s.kept, s.bytes / 1024);
     notify_free(s.notify);
     notices_free(s.notices);
     scene_fini(&s.scene);

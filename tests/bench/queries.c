@@ -16,11 +16,9 @@ static const struct {
 
 static uint16_t type_number(const char *name)
 {
-    for (size_t i = 0; i < sizeof(types) / sizeof(types[0]); i++) {
-        if (strcmp(types[i].name, name) == 0) {
+    for (size_t i = 0; i < sizeof(types) / sizeof(types[0]); i++)
+        if (strcmp(types[i].name, name) == 0)
             return types[i].number;
-        }
-    }
     return 0;
 }
 
@@ -34,9 +32,8 @@ static uint16_t query_write(uint8_t *at, const char *name, uint16_t type)
     at += sizeof(header);
     for (const char *label = name; *label != '\0';) {
         size_t len = strcspn(label, ".");
-        if (len == 0 || len > 63) {
+        if (len == 0 || len > 63)
             return 0;
-        }
         *at++ = (uint8_t)len;
         memcpy(at, label, len);
         at += len;

@@ -35,7 +35,7 @@ static struct effects effects;
 static uint64_t instances;
 static struct name {
     char service[32], id[32], address[16];
-} *names; /* of each instance */
+} * names;               /* of each instance */
 static double longest_s; /* of the stretches since it was last set to 0 */
 
 static double seconds_of(clockid_t clock)
@@ -50,8 +50,8 @@ static double seconds(void)
     return seconds_of(CLOCK_MONOTONIC);
 }
 
-/* A stretch of work that nothing else comes between. By CPU time: on the wall the longest of many is when another process
- * had the core. */
+/* A stretch of work that nothing else comes between. By CPU time: on the wall the longest of many is when another
+ * process had the core. */
 static double stretch_begin(void)
 {
     return seconds_of(CLOCK_THREAD_CPUTIME_ID);
@@ -246,7 +246,8 @@ static void bench_restore(void)
     make_registry(0);
     double from = seconds();
     for (uint64_t n = 0; n < instances; n++) {
-        struct store_record rec = {.service = names[n].service, .id = descs[n]->id, .desc = descs[n], .state = STATE_PASSING};
+        struct store_record rec = {
+            .service = names[n].service, .id = descs[n]->id, .desc = descs[n], .state = STATE_PASSING};
         int rc = registry_restore(registry, &rec, 0, &effects);
         must(rc == 0);
         effects_clear(&effects);

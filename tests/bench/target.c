@@ -36,9 +36,8 @@ static int open_listener(void)
     int fd = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
     if (fd < 0 || setsockopt(fd, SOL_SOCKET, SO_BINDTODEVICE, "lo", sizeof("lo")) != 0 ||
         bind(fd, (struct sockaddr *)&at, len) != 0 || listen(fd, BACKLOG) != 0 ||
-        getsockname(fd, (struct sockaddr *)&at, &len) != 0) {
+        getsockname(fd, (struct sockaddr *)&at, &len) != 0)
         die("target");
-    }
     printf("%u\n", ntohs(at.sin_port));
     fflush(stdout);
     return fd;
@@ -47,19 +46,16 @@ static int open_listener(void)
 static void watch(int epoll, int fd)
 {
     struct epoll_event ev = {.events = EPOLLIN, .data.fd = fd};
-    if (epoll_ctl(epoll, EPOLL_CTL_ADD, fd, &ev) != 0) {
+    if (epoll_ctl(epoll, EPOLL_CTL_ADD, fd, &ev) != 0)
         die("target: epoll");
-    }
 }
 
 static void accept_all(int epoll, int listener)
 {
-    for (int fd; (fd = accept4(listener, NULL, NULL, SOCK_CLOEXEC | SOCK_NONBLOCK)) >= 0; connections++) {
+    for (int fd; (fd = accept4(listener, NULL, NULL, SOCK_CLOEXEC | SOCK_NONBLOCK)) >= 0; connections++)
         watch(epoll, fd);
-    }
-    if (errno != EAGAIN && errno != ECONNABORTED) {
+    if (errno != EAGAIN && errno != ECONNABORTED)
         die("target: accept");
-    }
 }
 
 /* A probe sends one small request at a time: it comes in one piece, and what it says does not matter. */
@@ -69,15 +65,13 @@ static void answer(int fd)
     char in[2048];
     ssize_t n = recv(fd, in, sizeof(in), 0);
     if (n <= 0) {
-        if (n == 0 || errno != EAGAIN) {
+        if (n == 0 || errno != EAGAIN)
             close(fd);
-        }
         return;
     }
     requests++;
-    if (send(fd, ok, sizeof(ok) - 1, MSG_NOSIGNAL) < 0) {
+    if (send(fd, ok, sizeof(ok) - 1, MSG_NOSIGNAL) < 0)
         close(fd);
-    }
 }
 
 int main(void)
@@ -97,11 +91,10 @@ int main(void)
                 printf("%llu %llu\n", (unsigned long long)connections, (unsigned long long)requests);
                 return 0;
             }
-            if (events[i].data.fd == listener) {
+            if (events[i].data.fd == listener)
                 accept_all(epoll, listener);
-            } else {
+            else
                 answer(events[i].data.fd);
-            }
         }
     }
 }

@@ -52,9 +52,8 @@ void upstream_serve(const struct upstream *u)
             .msg_name = &peers[i], .msg_namelen = sizeof(peers[i]), .msg_iov = &iov[i], .msg_iovlen = 1};
     }
     n = u->fd > 0 ? recvmmsg(u->fd, msgs, BATCH, 0, NULL) : 0;
-    for (int i = 0; i < n; i++) {
+    for (int i = 0; i < n; i++)
         iov[i].iov_len = answer(slots[i], msgs[i].msg_len);
-    }
     for (int at = 0; at < n;) {
         int sent = sendmmsg(u->fd, msgs + at, (unsigned)(n - at), 0);
         at += sent > 0 ? sent : 1;

@@ -130,7 +130,7 @@ static void finish(struct fixture *f)
 struct census {
     unsigned n, draining, held, notes;
     enum instance_state noted; /* of the last note */
-    uint64_t hold_ms; /* of the last held id */
+    uint64_t hold_ms;          /* of the last held id */
     bool has[MANY];
     enum instance_state state[MANY];
 };

@@ -1,7 +1,7 @@
 /* What upstreams send. A question is on its way by UDP and one by TCP; the input is a packet for one of them, first
- * byte aside: bit 0 is TCP, bit 1 gives it the right id, bit 2 the right question; with bit 3 its names are read and written
- * anew, and with bit 4 it comes from another cluster, which may have somebody. Whatever it is, who waits gets one answer,
- * with the question that was asked; and so does who asks later, whether the packet was kept or not. */
+ * byte aside: bit 0 is TCP, bit 1 gives it the right id, bit 2 the right question; with bit 3 its names are read and
+ * written anew, and with bit 4 it comes from another cluster, which may have somebody. Whatever it is, who waits gets
+ * one answer, with the question that was asked; and so does who asks later, whether the packet was kept or not. */
 #include "harness.h"
 
 #include <stdlib.h>
@@ -105,8 +105,13 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
                                 .routes = {{.domain = {.len = 1}, .servers = 1}}};
     static const struct dns_name example = {.len = 9, .wire = "\7example"};
     struct world w = {.random = 1};
-    const struct forward_hooks hooks = {
-        .arg = &w, .open = on_open, .close = on_close, .send = on_send, .reply = on_reply, .answer = on_answer, .draw = on_draw};
+    const struct forward_hooks hooks = {.arg = &w,
+                                        .open = on_open,
+                                        .close = on_close,
+                                        .send = on_send,
+                                        .reply = on_reply,
+                                        .answer = on_answer,
+                                        .draw = on_draw};
     struct forward *f;
     if (size == 0 || size - 1 > DNS_TCP_MAX)
         return 0;

@@ -1,5 +1,6 @@
-/* Requests over HTTP: lines "METHOD TARGET BODY", one after the other, against a real registry. What must hold: every request gets a
- * reply, what is said to be JSON is JSON, and the ids of Consul find what has them. The first byte says whether tokens count. */
+/* Requests over HTTP: lines "METHOD TARGET BODY", one after the other, against a real registry. What must hold: every
+ * request gets a reply, what is said to be JSON is JSON, and the ids of Consul find what has them. The first byte says
+ * whether tokens count. */
 #include "harness.h"
 
 #include <jansson.h>

@@ -1,5 +1,5 @@
-/* Answers of another node: any bytes are an answer, too few, or none; what is read keeps to its bounds, and is read the same
- * when more follows. */
+/* Answers of another node: any bytes are an answer, too few, or none; what is read keeps to its bounds, and is read the
+ * same when more follows. */
 #include "harness.h"
 
 #include <string.h>

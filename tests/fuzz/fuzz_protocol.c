@@ -1,6 +1,6 @@
-/* The rollcall protocol: any bytes, in pieces of any size, against a real registry. The first byte is the size of the pieces
- * and whether a password is wanted. What must hold: as many slots for replies as requests on their way, so none is owed after
- * a turn; a closed connection says nothing more; the counts of the registry add up. */
+/* The rollcall protocol: any bytes, in pieces of any size, against a real registry. The first byte is the size of the
+ * pieces and whether a password is wanted. What must hold: as many slots for replies as requests on their way, so none
+ * is owed after a turn; a closed connection says nothing more; the counts of the registry add up. */
 #include "harness.h"
 
 #include <string.h>

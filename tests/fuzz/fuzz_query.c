@@ -1,6 +1,6 @@
 /* A query against a published world: whatever comes in, an answer of ours is a packet that ldns can read, within its
- * limit, with the query's id; silence only for what is no query. What goes to other clusters is a sound query. First byte of the input: bit 0 is TCP, bit 1 a
- * stranger who has had his answers. */
+ * limit, with the query's id; silence only for what is no query. What goes to other clusters is a sound query. First
+ * byte of the input: bit 0 is TCP, bit 1 a stranger who has had his answers. */
 #include "harness.h"
 
 #include <ldns/ldns.h>
@@ -23,7 +23,9 @@ static struct scene *world(void)
     static const struct config_network everybody = {0};
     static const struct config_region regions[] = {
         {.name = "a", .subnets = {{.prefix_len = 9, .address = {10, 128}}}, .n_subnets = 1},
-        {.name = "b", .subnets = {{.is_v6 = true, .prefix_len = 33, .address = {0x20, 1, 0xd, 0xb8, 0x80}}}, .n_subnets = 1},
+        {.name = "b",
+         .subnets = {{.is_v6 = true, .prefix_len = 33, .address = {0x20, 1, 0xd, 0xb8, 0x80}}},
+         .n_subnets = 1},
     };
     static const struct scene_options o = {
         .failover = 1,
@@ -40,7 +42,9 @@ static struct scene *world(void)
                                            .address = i % 2 == 0 ? "10.0.0.1,2001:db8::1" : "10.0.0.2",
                                            .weight = 1 + i % 4,
                                            .priority = i % 2,
-                                           .region = i % 3 == 0 ? NULL : i % 2 == 0 ? "a" : "b",
+                                           .region = i % 3 == 0   ? NULL
+                                                     : i % 2 == 0 ? "a"
+                                                                  : "b",
                                            .tags = {"blue"},
                                            .ports = {{"http", "8080"}},
                                            .meta = {{"k", "v"}}});

@@ -19,8 +19,7 @@ static int make(const struct certificates *c, const char *name, const char *more
     char command[512];
     snprintf(command, sizeof(command),
              "cd %s && openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 2 -subj /CN=%s "
-             "-keyout %s.key "
-             "-out %s.pem %s 2>log || { cat log >&2; false; }",
+             "-keyout %s.key -out %s.pem %s 2>log || { cat log >&2; false; }",
              c->folder, name, name, name, more);
     return system(command);
 }

@@ -326,9 +326,14 @@ void host_start(struct host *h, struct bench *b, const char *name)
                                       .compact_ms = 300000,
                                       .uneven = 100,
                                       .seed = 77 + (uint64_t)name[0] + b->time.now_us};
-    const struct cluster_parts parts = {
-        .etcd = &h->border.etcd, .peers = &h->peers, .wake = on_news, .wake_arg = h, .log = on_log, .log_arg = h,
-        .kept = on_kept, .kept_arg = h};
+    const struct cluster_parts parts = {.etcd = &h->border.etcd,
+                                        .peers = &h->peers,
+                                        .wake = on_news,
+                                        .wake_arg = h,
+                                        .log = on_log,
+                                        .log_arg = h,
+                                        .kept = on_kept,
+                                        .kept_arg = h};
     int rc = cluster_new(&o, &parts, &h->cluster, &e);
     must(rc == 0 && kept_init(&h->told) == 0);
     vtimer_arm(&h->turn, 0);

@@ -11,6 +11,7 @@ struct config *config_good_dev(const char *text);
 void config_bad(const char *text, const char *message);
 /* As config_good, with one override "section.key" = value. */
 struct config *config_good_override(const char *text, const char *section, const char *key, const char *value);
-void config_bad_override(const char *text, const char *section, const char *key, const char *value, const char *message);
+void config_bad_override(const char *text, const char *section, const char *key, const char *value,
+                         const char *message);
 
 #endif

@@ -77,8 +77,12 @@ void etcd_admin_enable(struct etcd_bench *b, const struct tls_files *files)
     unsigned port;
     must(sscanf(etcd_members_endpoint(b->members, 0), "%31[^:]:%u", host, &port) == 2);
     must(files == NULL || tls_new(files, &tls, NULL) == 0);
-    struct grpc_options o = {
-        .loop = b->loop, .host = host, .port = (uint16_t)port, .tls = tls, .open_ms = BENCH_WAIT_MS, .hold_max = 1 << 20};
+    struct grpc_options o = {.loop = b->loop,
+                             .host = host,
+                             .port = (uint16_t)port,
+                             .tls = tls,
+                             .open_ms = BENCH_WAIT_MS,
+                             .hold_max = 1 << 20};
     must(grpc_new(&o, &(struct grpc_hooks){.arg = &a, .opened = on_opened, .closed = on_closed}, &a.grpc) == 0);
     while (!a.is_open)
         ev_run(b->loop, EVRUN_ONCE);

@@ -69,10 +69,11 @@ const struct bench_answer *bench_read(struct etcd_bench *b, const char *key, uin
 const struct bench_answer *bench_read_local(struct etcd_bench *b, const char *key, uint32_t timeout_ms);
 const struct bench_answer *bench_status(struct etcd_bench *b, unsigned i);
 
-/* All keys that begin with `key`, which is kept by pointer; all if it is "". With `from` 0 it is there when this returns. */
+/* All keys that begin with `key`, which is kept by pointer; all if it is "". With `from` 0 it is there when this
+ * returns. */
 struct bench_watch *bench_watch(struct etcd_bench *b, const char *key, int64_t from);
 void bench_await_revision(struct bench_watch *w, int64_t revision); /* one that its member ended goes on at another */
-int bench_await_end(struct bench_watch *w); /* its code; w is gone */
+int bench_await_end(struct bench_watch *w);                         /* its code; w is gone */
 void bench_unwatch(struct etcd_bench *b, struct bench_watch *w);
 
 #endif

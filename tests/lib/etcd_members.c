@@ -95,8 +95,8 @@ static bool has_tls(const struct etcd_members *m)
     return false;
 }
 
-/* In the child. Members say what is wrong in FOLDER/log. They do not wait for the disk, which others may keep busy: what a
- * killed process has written is there all the same. */
+/* In the child. Members say what is wrong in FOLDER/log. They do not wait for the disk, which others may keep busy:
+ * what a killed process has written is there all the same. */
 static _Noreturn void run(const struct etcd_members *m, unsigned i, pid_t parent)
 {
     char name[8], data[80], client[48], peer[48], log[80];

@@ -1,4 +1,5 @@
-/* fetch NAME: the least that a program does with a name. Built with musl, whose resolver is another one than glibc's. */
+/* fetch NAME: the least that a program does with a name. Built with musl, whose resolver is another one than
+ * glibc's. */
 #include <netdb.h>
 #include <stdio.h>
 #include <string.h>

@@ -13,7 +13,8 @@
 
 struct http_target;
 
-struct http_target *http_target_new(struct ev_loop *loop, int family); /* AF_INET, AF_INET6; NULL: no such family here */
+/* AF_INET, AF_INET6; NULL: no such family here */
+struct http_target *http_target_new(struct ev_loop *loop, int family);
 void http_target_free(struct http_target *t);
 uint16_t http_target_port(const struct http_target *t);
 unsigned http_target_connections(const struct http_target *t); /* accepted so far */

@@ -66,10 +66,16 @@ void http_world_init(struct http_world *w, const char *tokens)
         .arg = w, .reply = on_reply, .probe = on_probe, .changed = on_changed, .change = on_change};
     struct err e;
     memset(w, 0, sizeof(*w));
-    w->options = (struct registry_options){
-        .lease_default_ms = 30000, .lease_min_ms = 1000, .lease_max_ms = 86400000, .session_grace_ms = 5000,
-        .allow_permanent = true, .max_services = 100, .max_instances = 20000, .expiry_slice = 1000,
-        .limits = {.tags = 8, .meta = 16, .ports = 8, .checks = 4, .meta_bytes = 2048}};
+    w->options =
+        (struct registry_options){.lease_default_ms = 30000,
+                                  .lease_min_ms = 1000,
+                                  .lease_max_ms = 86400000,
+                                  .session_grace_ms = 5000,
+                                  .allow_permanent = true,
+                                  .max_services = 100,
+                                  .max_instances = 20000,
+                                  .expiry_slice = 1000,
+                                  .limits = {.tags = 8, .meta = 16, .ports = 8, .checks = 4, .meta_bytes = 2048}};
     w->time = (struct core_time){.now_ms = 1000, .mono_ms = 1000, .wall_us = 1700000000000000};
     must(registry_new(&w->options, &policy, START_REVISION, 1, w->time.now_ms, &w->registry) == 0);
     must(store_memory.open(NULL, NULL, NULL, &w->store, &e) == 0);
@@ -175,8 +181,8 @@ static enum http_method method_of(const char *line)
 
 int http_ask_as(struct http_world *w, const char *token, const char *line, const char *body)
 {
-    struct http_request request = {.method = method_of(line), .method_name = "X", .token = token, .body = body,
-                                   .body_len = strlen(body)};
+    struct http_request request = {
+        .method = method_of(line), .method_name = "X", .token = token, .body = body, .body_len = strlen(body)};
     struct http_call call = {.server = &w->server, .request = &request};
     const char *space = strchr(line, ' ');
     char *target = malloc(strlen(line) + 1);
@@ -207,9 +213,8 @@ int http_ask(struct http_world *w, const char *line, const char *body)
 
 const char *http_header(const struct http_world *w, const char *name)
 {
-    for (size_t i = 0; w->reply != NULL && i < w->reply->n_headers; i++) {
+    for (size_t i = 0; w->reply != NULL && i < w->reply->n_headers; i++)
         if (strcmp(w->reply->headers[i].name, name) == 0)
             return w->reply->headers[i].value;
-    }
     return NULL;
 }

@@ -37,8 +37,8 @@ struct http_world {
 /* `tokens`: text of a file of tokens, or NULL. Aborts when it cannot be made. */
 void http_world_init(struct http_world *w, const char *tokens);
 void http_world_fini(struct http_world *w);
-/* One request, "METHOD TARGET", to its end: what waits for a change gets none, and ends by its time. Returns the status; 0: there was no
- * memory for a reply. */
+/* One request, "METHOD TARGET", to its end: what waits for a change gets none, and ends by its time. Returns the
+ * status; 0: there was no memory for a reply. */
 int http_ask(struct http_world *w, const char *line, const char *body);
 int http_ask_as(struct http_world *w, const char *token, const char *line, const char *body);
 const char *http_header(const struct http_world *w, const char *name); /* of the latest reply; NULL: none */

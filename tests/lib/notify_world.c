@@ -53,7 +53,9 @@ static bool is_seen(struct notify_world *w, const struct notify_message *m)
 static void receive(struct notify_world *w, const struct notify_message *m)
 {
     buf_printf(&w->log, "%llu %s%s:", (unsigned long long)((w->scene.now_ms - w->start_ms) / 1000), m->notifier,
-               m->is_repeat ? " again" : is_seen(w, m) ? " twice" : "");
+               m->is_repeat    ? " again"
+               : is_seen(w, m) ? " twice"
+                               : "");
     w->n_received++;
     if (m->n_notices > SHOWN_MAX) {
         for (enum notice_kind k = 0; k < NOTICE_KINDS; k++)
@@ -202,9 +204,8 @@ void notify_reload(struct notify_world *w, const char *config)
 {
     struct core_time t = notify_now(w);
     struct config *next = parse(config);
-    for (size_t i = 0; i < w->n_nodes; i++) {
+    for (size_t i = 0; i < w->n_nodes; i++)
         notify_configure(w->nodes[i].notify, next->notify, next->n_notify, &t);
-    }
     config_free(w->config);
     w->config = next;
 }
@@ -230,7 +231,8 @@ void notify_set_leader(struct notify_world *w, int leader)
 /* What a store brings back, before anything that was kept. */
 static void load_all(struct notify_world *w, struct notify_node *node)
 {
-    for (struct service *s = registry_each(w->scene.registry, NULL); s != NULL; s = registry_each(w->scene.registry, s)) {
+    for (struct service *s = registry_each(w->scene.registry, NULL); s != NULL;
+         s = registry_each(w->scene.registry, s)) {
         for (struct list *at = s->ordered.next; at != &s->ordered; at = at->next) {
             struct instance *i = CONTAINER_OF(at, struct instance, link);
             const struct effect x = {.type = EFFECT_CHANGE,
@@ -267,8 +269,10 @@ static void turn(struct notify_node *node)
         if (node->ways[i].done_ms == 0 || node->ways[i].done_ms > t.now_ms)
             continue;
         const char *why = node->world->refuses;
-        struct notify_outcome o = {
-            .code = !node->ways[i].is_lost ? 0 : why != NULL ? ERR_BADARG : ERR_IO, .why = why != NULL ? why : "it is down"};
+        struct notify_outcome o = {.code = !node->ways[i].is_lost ? 0
+                                           : why != NULL          ? ERR_BADARG
+                                                                  : ERR_IO,
+                                   .why = why != NULL ? why : "it is down"};
         node->ways[i].done_ms = 0;
         node->has_news = true;
         (void)notify_sent(node->notify, node->ways[i].notifier, node->ways[i].id, &o, &t);

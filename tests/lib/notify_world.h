@@ -1,5 +1,5 @@
-/* Nodes of a cluster that tell somebody what fails, on virtual time: one registry, of which all nodes hear the same changes, one place
- * where values are kept, and one receiver, whose log is what a test compares.
+/* Nodes of a cluster that tell somebody what fails, on virtual time: one registry, of which all nodes hear the same
+ * changes, one place where values are kept, and one receiver, whose log is what a test compares.
  *
  *     struct notify_world w;
  *     notify_world_init(&w, 1, "[notify ops]\ntype = syslog\ngroup = 10s\n");
@@ -7,7 +7,8 @@
  *     notify_advance(&w, 30000);
  *     assert_string_equal(notify_log(&w), "10 ops: critical web/a\n");
  *
- * Everything that a node does to the world outside of it is two steps: before it is done, and after. It can be killed at any. */
+ * Everything that a node does to the world outside of it is two steps: before it is done, and after. It can be killed
+ * at any. */
 #ifndef TESTS_LIB_NOTIFY_WORLD_H
 #define TESTS_LIB_NOTIFY_WORLD_H
 
@@ -16,9 +17,9 @@
 #include "registry/kept.h"
 #include "scene.h"
 
-#define NOTIFY_NODES     3
-#define NOTIFY_WAYS      4
-#define NOTIFY_WORLD_US  UINT64_C(1700000000000000) /* wall clock of scene.now_ms 0 */
+#define NOTIFY_NODES    3
+#define NOTIFY_WAYS     4
+#define NOTIFY_WORLD_US UINT64_C(1700000000000000) /* wall clock of scene.now_ms 0 */
 
 struct notify_world;
 
@@ -42,19 +43,19 @@ struct notify_world {
     uint64_t start_ms;
     struct notify_node nodes[NOTIFY_NODES];
     size_t n_nodes;
-    int leader; /* -1: none */
+    int leader;       /* -1: none */
     struct kept kept; /* what the store has */
     unsigned n_keeps;
-    struct buf log;      /* what the receiver got */
+    struct buf log; /* what the receiver got */
     struct {
         char notifier[CONFIG_NOTIFY_NAME_MAX + 1];
         uint64_t id;
     } last[NOTIFY_WAYS];
     uint64_t n_received;
-    const char *down;    /* the notifier that reaches nobody, "*": none does; NULL: all do */
-    const char *refuses; /* and why; NULL: it does not answer */
-    uint64_t ahead_us;   /* of the wall clock: somebody has set it */
-    unsigned minute;     /* of the day, where the test begins */
+    const char *down;        /* the notifier that reaches nobody, "*": none does; NULL: all do */
+    const char *refuses;     /* and why; NULL: it does not answer */
+    uint64_t ahead_us;       /* of the wall clock: somebody has set it */
+    unsigned minute;         /* of the day, where the test begins */
     unsigned steps, kill_at; /* 0: nobody is killed */
     uint64_t died_ms;        /* scene.now_ms of that */
     unsigned fail_change_at; /* the n-th allocation that each change of the registry asks of the notices; 0: none */

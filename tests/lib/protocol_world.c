@@ -7,9 +7,9 @@
 #include "base/must.h"
 #include "engine/listing.h"
 
-#define STEP_MS 100
+#define STEP_MS        100
 #define LINE_MAX_BYTES 65536
-#define OUTPUT_MAX (1024 * 1024)
+#define OUTPUT_MAX     (1024 * 1024)
 #define START_REVISION 1000
 
 /* ── a publisher that publishes nothing ── */
@@ -28,8 +28,8 @@ uint64_t publish_next_ms(const struct publisher *p)
     return UINT64_MAX;
 }
 
-int publish_describe(const struct publisher *p, const char *service, struct description_input *in, const struct description_limits *limits,
-                     struct description **out, struct err *e)
+int publish_describe(const struct publisher *p, const char *service, struct description_input *in,
+                     const struct description_limits *limits, struct description **out, struct err *e)
 {
     return description_new(in, limits, out, e);
 }
@@ -65,9 +65,11 @@ int publish_pick(struct publisher *p, const struct publish_wanted *wanted, struc
         return err_set(e, ERR_NOTFOUND, "nobody has registered \"%s\"", wanted->service);
     for (struct list *at = s->ordered.next; at != &s->ordered; at = at->next) {
         const struct instance *i = CONTAINER_OF(at, struct instance, link);
-        if (!instance_state_is_served(i->state) || (wanted->tag != NULL && (i->desc->n_tags == 0 || strcmp(wanted->tag, i->desc->more->tags[0]) != 0)))
+        if (!instance_state_is_served(i->state) ||
+            (wanted->tag != NULL && (i->desc->n_tags == 0 || strcmp(wanted->tag, i->desc->more->tags[0]) != 0)))
             continue;
-        *out = (struct publish_pick){.instance = i, .port = wanted->port != NULL ? i->desc->more->ports[0].number : i->desc->port};
+        *out = (struct publish_pick){.instance = i,
+                                     .port = wanted->port != NULL ? i->desc->more->ports[0].number : i->desc->port};
         return 0;
     }
     return err_set(e, ERR_NOTFOUND, "%u registered, 0 served", s->n_registered);
@@ -150,8 +152,8 @@ static const struct registry_options defaults = {
 void protocol_world_init(struct protocol_world *w, const char *password)
 {
     static const struct service_policy policy = {.ttl_s = 5, .max_answers = 8};
-    struct core_hooks hooks = {.arg = w, .reply = on_reply, .probe = on_probe, .changed = on_changed,
-                               .change = on_change};
+    struct core_hooks hooks = {
+        .arg = w, .reply = on_reply, .probe = on_probe, .changed = on_changed, .change = on_change};
     const struct notify_hooks notify_hooks = {.arg = w, .keep = on_keep}; /* there are no notifiers */
     struct err e;
 
@@ -238,7 +240,8 @@ static void run(struct protocol_world *w, const struct command *cmd)
 {
     struct buf aside;
     bool is_direct = reply_fifo_is_empty(&w->owed);
-    struct command_call call = {.server = &w->server, .client = &w->client, .argv = w->request.args, .argc = w->request.n};
+    struct command_call call = {
+        .server = &w->server, .client = &w->client, .argv = w->request.args, .argc = w->request.n};
     enum command_outcome outcome;
     uint32_t seq;
 

@@ -54,8 +54,8 @@ struct scene {
     struct effects effects;
     struct zone *zones[SCENE_DOMAINS];
     uint64_t now_ms;
-    int code;      /* of the last reply */
-    bool can_wait; /* nobody waits for what the next events change */
+    int code;                                          /* of the last reply */
+    bool can_wait;                                     /* nobody waits for what the next events change */
     void (*change)(void *arg, const struct effect *x); /* told of each EFFECT_CHANGE; NULL: nobody is */
     void *change_arg;
     /* Only with `heap`: the n-th allocation, counted from 1, of the next effect or configuration
@@ -99,8 +99,8 @@ struct scene_query {
 
 /* Writes the query; returns its length. */
 size_t scene_query(uint8_t *packet, const struct scene_query *q);
-/* As long as the answer of `item` is not built: a flush, and it is asked again, as worker and control thread do. `query`:
- * as it came. */
+/* As long as the answer of `item` is not built: a flush, and it is asked again, as worker and control thread do.
+ * `query`: as it came. */
 void scene_ask_again(struct scene *s, struct answer_reader *reader, const struct answer_request *rq,
                      struct answer_item *item, const uint8_t *query, size_t len);
 /* Asks; the answer is in s->packet. */

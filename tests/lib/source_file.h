@@ -4,8 +4,8 @@
 
 #include "base/buf.h"
 
-/* Appends the file `name`, relative to the root of the sources, which automake gives in `srcdir`. Fails the running test
- * if it cannot be opened. */
+/* Appends the file `name`, relative to the root of the sources, which automake gives in `srcdir`. Fails the running
+ * test if it cannot be opened. */
 void source_file_read(const char *name, struct buf *out);
 
 #endif

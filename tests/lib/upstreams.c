@@ -106,8 +106,13 @@ void upstreams_init(struct upstreams *u, size_t n, uint32_t outstanding)
     for (size_t i = 0; i < n; i++)
         u->o.servers[i] = (struct forward_server){.address = {192, 0, 2, (uint8_t)(i + 1)}, .port = 53};
     u->o.routes[0] = (struct forward_route){.domain = {.len = 1}, .servers = (UINT32_C(1) << n) - 1};
-    const struct forward_hooks hooks = {
-        .arg = u, .open = on_open, .close = on_close, .send = on_send, .reply = on_reply, .answer = on_answer, .draw = on_draw};
+    const struct forward_hooks hooks = {.arg = u,
+                                        .open = on_open,
+                                        .close = on_close,
+                                        .send = on_send,
+                                        .reply = on_reply,
+                                        .answer = on_answer,
+                                        .draw = on_draw};
     assert_int_equal(forward_new(&hooks, outstanding, u->now_ms, &u->forward), 0);
     forward_configure(u->forward, &u->o, u->now_ms);
 }

@@ -59,11 +59,11 @@ struct upstreams {
     struct buf log;
     uint8_t reply[DNS_TCP_MAX]; /* the last one */
     size_t reply_len;
-    char asked[64][32]; /* by waiter, where there are so few */
-    bool is_quiet;      /* nothing is logged */
-    uint16_t own_rcode; /* of the server's own answer */
-    bool has_no_own;    /* it is not built yet */
-    struct cookie_client client; /* the next questions get cookies, if they have one */
+    char asked[64][32];                /* by waiter, where there are so few */
+    bool is_quiet;                     /* nothing is logged */
+    uint16_t own_rcode;                /* of the server's own answer */
+    bool has_no_own;                   /* it is not built yet */
+    struct cookie_client client;       /* the next questions get cookies, if they have one */
     const struct elsewhere *elsewhere; /* the next questions are for names of ours that nobody here can serve */
 };
 
@@ -72,7 +72,8 @@ void upstreams_init(struct upstreams *u, size_t n, uint32_t outstanding);
 void upstreams_fini(struct upstreams *u);
 /* Asks for the address of `name`, a label or more; returns what forward_ask does. */
 size_t upstreams_ask(struct upstreams *u, const char *name, uint64_t client);
-size_t upstreams_ask_packet(struct upstreams *u, const char *name, uint8_t *packet, size_t len, bool is_tcp, uint64_t client);
+size_t upstreams_ask_packet(struct upstreams *u, const char *name, uint8_t *packet, size_t len, bool is_tcp,
+                            uint64_t client);
 /* Makes a query with an OPT if udp_size is not 0; returns its length. */
 size_t upstreams_query(const char *name, uint16_t type, uint16_t udp_size, uint8_t out[512]);
 /* Lets `ms` go by. */

@@ -29,12 +29,11 @@ static void split(struct words *w, const char *line)
         }
         must(w->n < WORDS_MAX);
         w->at[w->n++] = to;
-        for (; *from != '\0' && (is_quoted || *from != ' '); from++) {
+        for (; *from != '\0' && (is_quoted || *from != ' '); from++)
             if (*from == '"')
                 is_quoted = !is_quoted;
             else
                 *to++ = *from;
-        }
         if (*from == ' ')
             from++;
         *to++ = '\0';
@@ -109,8 +108,9 @@ static void tell_change(struct world *w, const struct effect *x)
                    instance_state_name(x->u.change.new_state));
     else if (x->u.change.kind == CHANGE_POLICY)
         buf_printf(&w->out, "%s", x->u.change.service->is_hidden ? " hidden" : "");
-    buf_printf(&w->out, "%s%s%s, revision %" PRIu64 "\n", x->u.change.is_quiet ? ", quietly" : "", x->u.change.gone ? ", gone" : "",
-               x->u.change.service_gone ? ", service gone" : "", x->u.change.revision);
+    buf_printf(&w->out, "%s%s%s, revision %" PRIu64 "\n", x->u.change.is_quiet ? ", quietly" : "",
+               x->u.change.gone ? ", gone" : "", x->u.change.service_gone ? ", service gone" : "",
+               x->u.change.revision);
 }
 
 static void tell_persist(struct world *w, const struct store_op *op)
@@ -224,14 +224,13 @@ static void complete(struct world *w, enum store_news_kind kind)
 static void settle(struct world *w)
 {
     const struct event tick = {.type = EVENT_TIME};
-    for (;;) {
+    for (;;)
         if (w->n_ops > 0 && w->store != WORLD_HOLDING)
             complete(w, w->store == WORLD_OK ? NEWS_DONE : NEWS_FAILED);
         else if (registry_next_ms(w->registry) <= w->now_ms)
             world_step(w, &tick);
         else
             return;
-    }
 }
 
 static void advance(struct world *w, uint64_t until_ms)
@@ -307,7 +306,8 @@ static void do_register(struct world *w, const struct words *a)
     struct event ev = {.type = EVENT_REGISTER,
                        .request = ++w->next_request,
                        .service = a->at[1],
-                       .u.reg = {.desc = d, .session = world_number(world_option(a, "session", 0)),
+                       .u.reg = {.desc = d,
+                                 .session = world_number(world_option(a, "session", 0)),
                                  .is_imported = world_option(a, "imported", 0) != NULL}};
     world_step(w, &ev);
     description_unref(d);
@@ -385,7 +385,9 @@ static void do_probe(struct world *w, const struct words *a)
     struct event ev = {.type = EVENT_PROBE_RESULT, .service = a->at[1], .id = a->at[2]};
     ev.u.probe.check = (uint16_t)world_number(a->at[3]);
     ev.u.probe.status = status(a->at[4]);
-    ev.u.probe.epoch = epoch != NULL ? (uint32_t)world_number(epoch) : i != NULL && i->checks != NULL ? i->checks->epoch : 0;
+    ev.u.probe.epoch = epoch != NULL                    ? (uint32_t)world_number(epoch)
+                       : i != NULL && i->checks != NULL ? i->checks->epoch
+                                                        : 0;
     ev.u.probe.output = a->n > 5 ? a->at[5] : NULL;
     world_step(w, &ev);
 }
@@ -562,18 +564,32 @@ static const struct {
     const char *verb;
     size_t words;
     void (*run)(struct world *w, const struct words *a);
-} verbs[] = {{"at", 2, do_at},           {"register", 5, do_register},
-             {"renew", 3, do_write},     {"deregister", 3, do_write},
-             {"drain", 3, do_write},     {"undrain", 3, do_write},
-             {"report", 4, do_write},    {"probe", 5, do_probe},
-             {"close", 2, do_close},     {"store", 2, do_store},
-             {"commit", 2, do_commit},   {"refuse", 2, do_commit},
-             {"restore", 4, do_restore}, {"presume", 5, do_presume}, {"section", 2, do_section},
-             {"reserve", 1, do_reserve}, {"unsection", 2, do_unsection},
-             {"options", 2, do_options}, {"show", 1, do_show},
-             {"counts", 1, do_counts},   {"quiet", 1, do_quiet},
-             {"loud", 1, do_quiet},      {"place", 6, do_place},
-             {"unplace", 3, do_unplace}, {"undecided", 2, do_commit}, {"sync", 1, do_sync}};
+} verbs[] = {{"at", 2, do_at},
+             {"register", 5, do_register},
+             {"renew", 3, do_write},
+             {"deregister", 3, do_write},
+             {"drain", 3, do_write},
+             {"undrain", 3, do_write},
+             {"report", 4, do_write},
+             {"probe", 5, do_probe},
+             {"close", 2, do_close},
+             {"store", 2, do_store},
+             {"commit", 2, do_commit},
+             {"refuse", 2, do_commit},
+             {"restore", 4, do_restore},
+             {"presume", 5, do_presume},
+             {"section", 2, do_section},
+             {"reserve", 1, do_reserve},
+             {"unsection", 2, do_unsection},
+             {"options", 2, do_options},
+             {"show", 1, do_show},
+             {"counts", 1, do_counts},
+             {"quiet", 1, do_quiet},
+             {"loud", 1, do_quiet},
+             {"place", 6, do_place},
+             {"unplace", 3, do_unplace},
+             {"undecided", 2, do_commit},
+             {"sync", 1, do_sync}};
 
 void world_command(struct world *w, const char *line)
 {
@@ -628,7 +644,9 @@ static void dump_instance(const struct instance *i, const char *file, struct buf
     buf_printf(out, "             %s/%s %s:%u %s%s%s", i->service->name, i->desc->id,
                description_address(i->desc, address), i->desc->port, instance_state_name(i->state),
                i->is_draining && i->state != STATE_DRAINING ? " (draining)" : "",
-               i->owner != NULL ? " of " : i->deadline_ms == UINT64_MAX ? " permanent" : "");
+               i->owner != NULL               ? " of "
+               : i->deadline_ms == UINT64_MAX ? " permanent"
+                                              : "");
     if (i->owner != NULL)
         buf_puts(out, i->owner->name);
     if (i->deadline_ms != UINT64_MAX)
@@ -641,9 +659,11 @@ static void dump_instance(const struct instance *i, const char *file, struct buf
         buf_puts(out, ", served");
     for (size_t c = 0; c < instance_n_checks(i); c++)
         buf_printf(out, "; %s: %s since %" PRIu64 ".%03" PRIu64 "%s%s", i->checks->specs[c].text,
-                   check_status_name(i->checks->states[c].status), i->checks->states[c].since_ms / 1000, i->checks->states[c].since_ms % 1000,
-                   i->checks->states[c].output != NULL ? ", " : "", i->checks->states[c].output != NULL ? i->checks->states[c].output : "");
-    buf_printf(out, "%s%s; revision %" PRIu64 "\n", file != NULL ? "; file " : "", file != NULL ? file : "", i->revision);
+                   check_status_name(i->checks->states[c].status), i->checks->states[c].since_ms / 1000,
+                   i->checks->states[c].since_ms % 1000, i->checks->states[c].output != NULL ? ", " : "",
+                   i->checks->states[c].output != NULL ? i->checks->states[c].output : "");
+    buf_printf(out, "%s%s; revision %" PRIu64 "\n", file != NULL ? "; file " : "", file != NULL ? file : "",
+               i->revision);
 }
 
 void world_dump(const struct world *w, struct buf *out)

@@ -1,5 +1,5 @@
-/* A registry on virtual time with a store that can be late and can fail, driven by lines of text and told as lines of text. What
- * the simulations, the out-of-memory sweep and the conformance of stores share.
+/* A registry on virtual time with a store that can be late and can fail, driven by lines of text and told as lines of
+ * text. What the simulations, the out-of-memory sweep and the conformance of stores share.
  *
  *     > register web a 10.0.0.1 80 ttl=30s            0.000  registered web/a none -> passing, revision 101
  *     > at 31s                                        0.000  reply 1: ok, id a, lease 30s, revision 101
@@ -27,8 +27,8 @@
 #include "base/buf.h"
 #include "registry/registry.h"
 
-#define WORLD_SECTIONS 8
-#define WORLD_OWNERS   4
+#define WORLD_SECTIONS  8
+#define WORLD_OWNERS    4
 #define FOLDED_TEXT_MAX 64
 
 struct world_op {

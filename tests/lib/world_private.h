@@ -15,7 +15,7 @@ struct words {
 /* The value of the n-th word that begins with key=, NULL if there is none. */
 char *world_option(const struct words *w, const char *key, size_t n);
 uint64_t world_ms(const char *text);
-uint64_t world_number(const char *text); /* NULL: 0 */
+uint64_t world_number(const char *text);              /* NULL: 0 */
 enum instance_state world_state_of(const char *name); /* NULL: none */
 /* Of the words of REGISTER; NULL: told why not. */
 struct description *world_describe(struct world *w, const struct words *a);

@@ -1,11 +1,11 @@
-/* Three regions, and one of them is lost: its instances die one by one, all are gone for two hours, and they come back one by one.
- * Clients ask the real answers, keep them for their TTL, and use the first address. At each moment no instance has more
- * than LOAD_MAX of its normal load, and each question is answered; nobody leaves home while it has room, and at the end
- * everybody is there.
+/* Three regions, and one of them is lost: its instances die one by one, all are gone for two hours, and they come back
+ * one by one. Clients ask the real answers, keep them for their TTL, and use the first address. At each moment no
+ * instance has more than LOAD_MAX of its normal load, and each question is answered; nobody leaves home while it has
+ * room, and at the end everybody is there.
  *
- * Two regions that carry three have 1.5 of normal. A tenth of it is for chance: each question draws its region, so that of 600
- * clients of an instance some 13 more or less are usual. What clients do whose instance is dead, until its lease ends, is
- * not looked at. The table of loads is printed in any case. */
+ * Two regions that carry three have 1.5 of normal. A tenth of it is for chance: each question draws its region, so that
+ * of 600 clients of an instance some 13 more or less are usual. What clients do whose instance is dead, until its lease
+ * ends, is not looked at. The table of loads is printed in any case. */
 #include "config.h" /* _GNU_SOURCE */
 
 #include <arpa/inet.h>
@@ -103,7 +103,8 @@ static void ask(struct client *c, unsigned s)
     char from[32];
     uint32_t ttl_s = 1;
     snprintf(from, sizeof(from), "10.%u.1.0", c->region);
-    size_t len = scene_query_ask(&scene, &(struct scene_query){.name = "web.service.local", .type = DNS_A, .from = from});
+    size_t len =
+        scene_query_ask(&scene, &(struct scene_query){.name = "web.service.local", .type = DNS_A, .from = from});
     if (!read_first(len, c, &ttl_s))
         complain("a question is not answered", s);
     c->ask_ms += ttl_s * 1000;

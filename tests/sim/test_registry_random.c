@@ -45,8 +45,8 @@ struct cell {
     bool is_refused;        /* the last op, by the store */
     bool has_passed;
     uint64_t held_since_ms;
-    bool has_file;          /* a file says that it is there */
-    bool is_placed;         /* and so it was, after the last step */
+    bool has_file;  /* a file says that it is there */
+    bool is_placed; /* and so it was, after the last step */
 };
 
 /* What the model knows of a service's guard. */

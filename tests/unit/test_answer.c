@@ -135,7 +135,8 @@ static void test_nobody_to_serve(void **state)
 /* What is told where nobody of a tag is served follows its instances, whoever else of the service is served. */
 static void test_nobody_of_a_tag(void **state)
 {
-    scene_add(&scene, "web", &(struct scene_instance){.id = "a", .address = "10.0.0.1", .check = "ttl 1h", .tags = {"v1"}});
+    scene_add(&scene, "web",
+              &(struct scene_instance){.id = "a", .address = "10.0.0.1", .check = "ttl 1h", .tags = {"v1"}});
     scene_add(&scene, "web", &(struct scene_instance){.id = "b", .address = "10.0.0.2"});
     scene_flush(&scene);
     size_t len = scene_ask(&scene, "v1.web.service.local", DNS_A);
@@ -204,11 +205,12 @@ static void test_chains(void **state)
                         "NOERROR aa\nan www.service.local. 300 IN CNAME web.service.local.\n"
                         "an web.service.local. 5 IN A 10.0.0.1\n");
     scene_ask(&scene, "c1.service.local", DNS_A);
-    assert_int_equal(scene_header(scene.packet).an, 9); /* eight links and the address */
+    assert_int_equal(scene_header(scene.packet).an, 9);    /* eight links and the address */
     assert_string_equal(ask("round.service.local", DNS_A), /* a loop over two files: each link once */
                         "NOERROR aa\nan round.service.local. 300 IN CNAME round.corp.example.\n"
                         "an round.corp.example. 300 IN CNAME round.service.local.\n");
-    assert_string_equal(ask("www.service.local", DNS_ANY), /* RFC 8482: a CNAME answers ANY, nothing is made up beside it */
+    /* RFC 8482: a CNAME answers ANY, nothing is made up beside it */
+    assert_string_equal(ask("www.service.local", DNS_ANY),
                         "NOERROR aa\nan www.service.local. 300 IN CNAME web.service.local.\n");
 }
 

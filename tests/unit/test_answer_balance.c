@@ -378,8 +378,11 @@ static void test_pick(void **state)
     assert_int_equal(firsts[1], 3);
     assert_int_equal(firsts[2], 6);
     struct publish_pick pick;
-    assert_int_equal(publish_pick(scene.publisher, &(struct publish_wanted){.service = "web", .tag = "no-such-tag"}, &pick, &e), ERR_NOTFOUND);
-    assert_int_equal(publish_pick(scene.publisher, &(struct publish_wanted){.service = "nobody"}, &pick, &e), ERR_NOTFOUND);
+    assert_int_equal(
+        publish_pick(scene.publisher, &(struct publish_wanted){.service = "web", .tag = "no-such-tag"}, &pick, &e),
+        ERR_NOTFOUND);
+    assert_int_equal(publish_pick(scene.publisher, &(struct publish_wanted){.service = "nobody"}, &pick, &e),
+                     ERR_NOTFOUND);
     assert_non_null(strstr(e.text, "nobody"));
     for (unsigned i = 0; i < 4; i++) {
         char id[8];
@@ -387,7 +390,8 @@ static void test_pick(void **state)
         scene_drain(&scene, "web", id, false);
     }
     scene_flush(&scene);
-    assert_int_equal(publish_pick(scene.publisher, &(struct publish_wanted){.service = "web"}, &pick, &e), ERR_NOTFOUND);
+    assert_int_equal(publish_pick(scene.publisher, &(struct publish_wanted){.service = "web"}, &pick, &e),
+                     ERR_NOTFOUND);
     assert_non_null(strstr(e.text, "4 registered, 0 served"));
     scene_fini(&scene);
 }

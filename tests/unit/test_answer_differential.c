@@ -412,8 +412,8 @@ static void ask(unsigned n)
     for (unsigned i = 0; i < n; i++) {
         random_query(&asked[i], is_tcp);
         memcpy(packets[i], asked[i].query, asked[i].len);
-        items[i] = (struct answer_item){
-            .packet = packets[i], .len = asked[i].len, .cap = is_tcp ? DNS_TCP_MAX : DNS_UDP_MAX};
+        items[i] =
+            (struct answer_item){.packet = packets[i], .len = asked[i].len, .cap = is_tcp ? DNS_TCP_MAX : DNS_UDP_MAX};
     }
     struct answer_request rq = {.now_ms = scene.now_ms + SCENE_LAG_MS, .is_tcp = is_tcp, .tcp_keepalive = 100};
     struct answer_reader *reader = answers_reader(scene.answers, below(2));
@@ -422,12 +422,11 @@ static void ask(unsigned n)
         scene_ask_again(&scene, reader, &rq, &items[i], asked[i].query, asked[i].len);
     world.now_ms = scene.now_ms;
     world.is_tcp = is_tcp;
-    for (unsigned i = 0; i < n; i++) {
+    for (unsigned i = 0; i < n; i++)
         if (asked[i].is_sound)
             judge(&asked[i], packets[i], items[i].len);
         else
             judge_unsound(&asked[i], packets[i], items[i].len);
-    }
 }
 
 /* ── the test ── */

@@ -41,8 +41,10 @@ static uint64_t asks(const char *name, uint16_t type, bool no_rd)
 {
     uint8_t query[512];
     struct elsewhere e;
-    size_t len = scene_query(s.packet, &(struct scene_query){.name = name, .type = type, .no_rd = no_rd, .has_edns = true});
-    struct answer_item item = {.packet = s.packet, .len = len, .cap = DNS_UDP_MAX, .client = {.address = client, .len = 4}};
+    size_t len =
+        scene_query(s.packet, &(struct scene_query){.name = name, .type = type, .no_rd = no_rd, .has_edns = true});
+    struct answer_item item = {
+        .packet = s.packet, .len = len, .cap = DNS_UDP_MAX, .client = {.address = client, .len = 4}};
     const struct answer_request rq = {.now_ms = s.now_ms + SCENE_LAG_MS};
     memcpy(query, s.packet, len);
     answer_batch(answers_reader(s.answers, 0), &rq, &item, 1);
@@ -63,7 +65,7 @@ static uint64_t asks(const char *name, uint16_t type, bool no_rd)
 static void a_service_with_nobody_is_asked_for_elsewhere(void **state)
 {
     begin(&(struct scene_options){.failover = DC3});
-    static const char *const names[] = {"web.service.local",        "_web._tcp.service.local",     "v1.web.service.local",
+    static const char *const names[] = {"web.service.local", "_web._tcp.service.local", "v1.web.service.local",
                                         "_v1._web._tcp.service.local", "_http._tcp.web.service.local"};
     for (size_t i = 0; i < sizeof(names) / sizeof(names[0]); i++) {
         assert_int_equal(asks(names[i], DNS_SRV, false), DC2);
@@ -124,7 +126,8 @@ static void others_come_before_all_that_are_registered(void **state)
 /* An instance in any of them is nearer than another cluster. */
 static void regions_of_this_cluster_come_before_others(void **state)
 {
-    struct config_region regions[] = {{.name = "east"}, {.name = "west", .subnets = {{.prefix_len = 8, .address = {10}}}, .n_subnets = 1}};
+    struct config_region regions[] = {
+        {.name = "east"}, {.name = "west", .subnets = {{.prefix_len = 8, .address = {10}}}, .n_subnets = 1}};
     begin(&(struct scene_options){.failover = DC3, .regions = {.regions = regions, .n = 2, .threshold = 70}});
     assert_int_equal(asks("web.service.local", DNS_A, false), DC2); /* there is nobody at all */
     scene_add(&s, "web", &(struct scene_instance){.id = "a1", .address = "192.0.2.1", .region = "east"});
@@ -143,7 +146,8 @@ static void a_part_of_the_domain_may_be_another_clusters(void **state)
     begin(&(struct scene_options){.cluster = "dc2.service.local"});
     scene_add(&s, "dc2", &(struct scene_instance){.id = "a1", .address = "10.0.0.1", .tags = {"v1"}});
     assert_int_equal(scene_flush(&s), 0);
-    static const char *const names[] = {"dc2.service.local", "web.dc2.service.local", "v1.dc2.service.local", "a1.dc2.service.local"};
+    static const char *const names[] = {"dc2.service.local", "web.dc2.service.local", "v1.dc2.service.local",
+                                        "a1.dc2.service.local"};
     for (size_t i = 0; i < sizeof(names) / sizeof(names[0]); i++)
         assert_int_equal(asks(names[i], DNS_A, true), 1);
     assert_int_equal(asks("xdc2.service.local", DNS_A, false), 0);
@@ -158,12 +162,9 @@ static void a_part_of_the_domain_may_be_another_clusters(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        TEST(a_service_with_nobody_is_asked_for_elsewhere),
-        TEST(services_that_nobody_knows_have_the_default),
-        TEST(an_alias_goes_where_its_service_goes),
-        TEST(others_come_before_all_that_are_registered),
-        TEST(regions_of_this_cluster_come_before_others),
-        TEST(a_part_of_the_domain_may_be_another_clusters),
+        TEST(a_service_with_nobody_is_asked_for_elsewhere), TEST(services_that_nobody_knows_have_the_default),
+        TEST(an_alias_goes_where_its_service_goes),         TEST(others_come_before_all_that_are_registered),
+        TEST(regions_of_this_cluster_come_before_others),   TEST(a_part_of_the_domain_may_be_another_clusters),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

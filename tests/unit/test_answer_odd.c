@@ -282,7 +282,8 @@ static void test_refused_client(void **state)
 static struct answer_item send_for(const char *name, enum answer_outside outside)
 {
     struct answer_request rq = {.now_ms = scene.now_ms + SCENE_LAG_MS};
-    query_len = scene_query(query, &(struct scene_query){.name = name, .type = DNS_A, .has_edns = true, .udp_size = 1232});
+    query_len =
+        scene_query(query, &(struct scene_query){.name = name, .type = DNS_A, .has_edns = true, .udp_size = 1232});
     memcpy(scene.packet, query, query_len);
     struct answer_item item = {
         .packet = scene.packet, .len = query_len, .cap = DNS_UDP_MAX, .for_outside = (uint8_t)outside};
@@ -440,7 +441,8 @@ static void test_an_old_view_cuts_nothing(void **state)
     }
     scene_flush(&scene);
     for (uint16_t size = 700; size < 760; size++) {
-        const struct scene_query q = {.name = "many.service.local", .type = DNS_SRV, .has_edns = true, .udp_size = size};
+        const struct scene_query q = {
+            .name = "many.service.local", .type = DNS_SRV, .has_edns = true, .udp_size = size};
         uint8_t counts[8];
         query_len = scene_query(query, &q);
         answers_set_view(scene.answers, VIEW_CURRENT);
@@ -487,7 +489,8 @@ int main(void)
         ROW(test_tsig),
         ROW(test_classes_and_transfers),
         ROW(test_chaos),
-        ROW(test_refused_client), ROW(test_questions_outside),
+        ROW(test_refused_client),
+        ROW(test_questions_outside),
         ROW(test_flags),
         ROW(test_keepalive),
         ROW(test_an_old_view_is_told),

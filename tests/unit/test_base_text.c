@@ -85,8 +85,8 @@ static void test_duration_for_people(void **state)
         uint64_t ms;
         const char *text;
     } rows[] = {
-        {0, "0s"},          {999, "0s"},         {59999, "59s"},     {60000, "1m"},         {132900, "2m12s"},
-        {3600000, "1h"},    {3659000, "1h"},     {11824000, "3h17m"}, {90000000, "1d1h"},   {UINT64_MAX, "213503982334d14h"},
+        {0, "0s"},       {999, "0s"},     {59999, "59s"},      {60000, "1m"},      {132900, "2m12s"},
+        {3600000, "1h"}, {3659000, "1h"}, {11824000, "3h17m"}, {90000000, "1d1h"}, {UINT64_MAX, "213503982334d14h"},
     };
     char out[DURATION_TEXT_MAX];
     for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++)

@@ -183,15 +183,21 @@ static void assert_same(const struct check_spec *a, const struct check_spec *b)
     assert_string_equal(a->host, b->host);
     assert_string_equal(a->path, b->path);
     assert_string_equal(a->script, b->script);
-    assert_memory_equal(&a->type, &b->type, offsetof(struct check_spec, is_insecure) - offsetof(struct check_spec, type));
+    assert_memory_equal(&a->type, &b->type,
+                        offsetof(struct check_spec, is_insecure) - offsetof(struct check_spec, type));
     assert_int_equal(a->is_insecure, b->is_insecure);
 }
 
 /* The room that is asked for is enough for the longest of each, however it is written, and for a text that is wrong. */
 static void test_room(void **state)
 {
-    static const char *const shapes[] = {"http://%h/%p", " \t http://[::%a]/%p  interval=5s ", "https://%h:65535/%p x",
-                                         "tcp://%h", "script:%s", "script:%s%s", "http://%h%h/%p%p"};
+    static const char *const shapes[] = {"http://%h/%p",
+                                         " \t http://[::%a]/%p  interval=5s ",
+                                         "https://%h:65535/%p x",
+                                         "tcp://%h",
+                                         "script:%s",
+                                         "script:%s%s",
+                                         "http://%h%h/%p%p"};
     for (size_t i = 0; i < COUNT(shapes); i++) {
         char text[4 * CHECK_SPEC_TEXT_MAX];
         size_t len = 0;
@@ -254,8 +260,8 @@ static void test_random(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_accepted), cmocka_unit_test(test_words),  cmocka_unit_test(test_refused),
-        cmocka_unit_test(test_limits),   cmocka_unit_test(test_room),   cmocka_unit_test(test_random),
+        cmocka_unit_test(test_accepted), cmocka_unit_test(test_words), cmocka_unit_test(test_refused),
+        cmocka_unit_test(test_limits),   cmocka_unit_test(test_room),  cmocka_unit_test(test_random),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

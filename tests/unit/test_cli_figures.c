@@ -9,7 +9,8 @@
 
 #include "cli/cluster_figures.h"
 
-#define MEMBER(name, more) "member" name ":endpoint=10.0.0." name ":2379,version=3.4.23,leader=0,revision=7," more "\r\n"
+#define MEMBER(name, more)                                                                                             \
+    "member" name ":endpoint=10.0.0." name ":2379,version=3.4.23,leader=0,revision=7," more "\r\n"
 
 static char shown[4096];
 
@@ -49,16 +50,16 @@ static void nodes_stand_by_name(void **state)
 static void what_is_wrong_is_said(void **state)
 {
     static const char info[] = "etcd_quota:1000\r\ncompact_seconds:0\r\nmembers:4\r\n" /* in any order */
-        MEMBER("1", "db_bytes=699,no_space=0,failing=")
-        MEMBER("2", "db_bytes=700,no_space=0,failing=")
-        MEMBER("3", "db_bytes=999,no_space=1,failing=")
-        MEMBER("4", "db_bytes=0,no_space=0,failing=tried twice, no answer");
+        MEMBER("1", "db_bytes=699,no_space=0,failing=") MEMBER("2", "db_bytes=700,no_space=0,failing=")
+            MEMBER("3", "db_bytes=999,no_space=1,failing=")
+                MEMBER("4", "db_bytes=0,no_space=0,failing=tried twice, no answer");
     const char *text = show(info, as_json);
     assert_null(strstr(text, "etcd 10.0.0.1:2379 "));
     assert_non_null(strstr(text, "\"warnings\":[\"no node compacts etcd "));
     assert_non_null(strstr(text, "\"etcd 10.0.0.2:2379 has used 70 % of its quota"));
     assert_non_null(strstr(text, "\"etcd 10.0.0.3:2379 takes no writes"));
-    assert_non_null(strstr(text, "\"etcd 10.0.0.4:2379 does not answer (`systemctl start etcd` on its host): tried twice, no answer\"]"));
+    assert_non_null(strstr(
+        text, "\"etcd 10.0.0.4:2379 does not answer (`systemctl start etcd` on its host): tried twice, no answer\"]"));
     assert_non_null(strstr(text, "\"failing\":\"tried twice, no answer\"}"));
     assert_non_null(strstr(show(info, cluster_figures_write), "\nwarning: etcd 10.0.0.4:2379 does not answer"));
 }

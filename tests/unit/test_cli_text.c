@@ -109,7 +109,8 @@ static void fields_become_an_object(void **state)
     assert_json("*6\r\n+id\r\n+a\"b\r\n+left\r\n$-1\r\n+n\r\n:-1\r\n", "{\"id\":\"a\\\"b\",\"left\":null,\"n\":-1}");
     assert_json("*4\r\n+tags\r\n*2\r\n+a\r\n+b\r\n+meta\r\n*2\r\n+k\r\n+v\r\n",
                 "{\"tags\":[\"a\",\"b\"],\"meta\":{\"k\":\"v\"}}");
-    assert_json("*2\r\n+region_addresses\r\n*2\r\n+eu\r\n+10.0.0.1\r\n", "{\"region_addresses\":{\"eu\":\"10.0.0.1\"}}");
+    assert_json("*2\r\n+region_addresses\r\n*2\r\n+eu\r\n+10.0.0.1\r\n",
+                "{\"region_addresses\":{\"eu\":\"10.0.0.1\"}}");
     assert_json("*2\r\n+ports\r\n*1\r\n*3\r\n+m\r\n:9\r\n+udp\r\n",
                 "{\"ports\":[{\"name\":\"m\",\"number\":9,\"protocol\":\"udp\"}]}");
     assert_json("*2\r\n+checks\r\n*2\r\n*2\r\n+status\r\n+passing\r\n*0\r\n",

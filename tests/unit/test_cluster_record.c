@@ -108,8 +108,13 @@ static void test_what_checks_say(void **state)
     (void)state;
     *checks = (struct instance_checks){.n = 1, .specs = d->more->checks};
     checks->states[0] = (struct check_state){.status = CHECK_CRITICAL, .output = said};
-    write_it(&(struct store_op){.kind = STORE_STATE, .service = "User_Service", .id = "Api-1", .desc = d, .state = STATE_CRITICAL,
-                                .checks = checks}, &value);
+    write_it(&(struct store_op){.kind = STORE_STATE,
+                                .service = "User_Service",
+                                .id = "Api-1",
+                                .desc = d,
+                                .state = STATE_CRITICAL,
+                                .checks = checks},
+             &value);
     assert_non_null(strstr(buf_cstr(&value), "\nwhy ttl 15s: connection refused\n"));
     assert_int_equal(read_it("user-service/api-1", buf_cstr(&value), &r, NULL), 0);
     assert_string_equal(r.why, "ttl 15s: connection refused");
@@ -128,12 +133,12 @@ static void test_nothing_but_regions(void **state)
     const char *const wanted[] = {"region eu-1", "addr office 203.0.113.7"};
     for (int i = 0; i < 2; i++) {
         char text[200];
-        struct store_op op = {
-            .kind = STORE_PUT, .service = "User_Service", .id = "Api-1", .state = STATE_PASSING};
+        struct store_op op = {.kind = STORE_PUT, .service = "User_Service", .id = "Api-1", .state = STATE_PASSING};
         assert_int_equal(description_new(&in, &limits, &d, NULL), 0);
         op.desc = d;
         snprintf(text, sizeof(text),
-                 "owner node-a\nstate passing\nservice User_Service\nid Api-1\naddress 10.0.0.5\nport 80\n\n%s", wanted[i]);
+                 "owner node-a\nstate passing\nservice User_Service\nid Api-1\naddress 10.0.0.5\nport 80\n\n%s",
+                 wanted[i]);
         check_round_trip(d, &op, text);
         description_unref(d);
         in.region = NULL;

@@ -158,7 +158,8 @@ static void test_values_in_bad_days(void **state)
     char value[8];
     host_join(&a, &bench, "a");
     host_join(&b, &bench, "b");
-    *etcd_model_faults(bench.etcd) = (struct etcd_faults){.lost_permille = 200, .late_permille = 300, .late_us = 3000000};
+    *etcd_model_faults(bench.etcd) =
+        (struct etcd_faults){.lost_permille = 200, .late_permille = 300, .late_us = 3000000};
     for (int i = 0; i < 200; i++) {
         (void)snprintf(value, sizeof(value), "%d", i);
         assert_int_equal(host_keep(&b, i % 2 == 0 ? "all/even" : "all/odd", value), 0);

@@ -77,8 +77,8 @@ static void what_failed_is_shown(void **state)
     expect("EVENTS WEB COUNT 1\n",
            "*1\r\n%10\r\n" FIELD("$8\r\nseverity", "$4\r\ninfo") FIELD("$5\r\nevent", "$4\r\nback")
                FIELD("$7\r\nservice", "$3\r\nweb") FIELD("$2\r\nid", "_") FIELD("$3\r\nwhy", "$0\r\n")
-                   FIELD("$6\r\nnumber", ":2013") FIELD("$7\r\ntime_us", ":1700000092000000") FIELD("$6\r\nserved", ":1")
-                       FIELD("$10\r\nregistered", ":1") FIELD("$9\r\nlasted_ms", ":92000"));
+                   FIELD("$6\r\nnumber", ":2013") FIELD("$7\r\ntime_us", ":1700000092000000")
+                       FIELD("$6\r\nserved", ":1") FIELD("$10\r\nregistered", ":1") FIELD("$9\r\nlasted_ms", ":92000"));
     expect("EVENTS COUNT 0\n", "*0\r\n");
     expect_start("EVENTS web FOR 1\n", "-BADARG argument 2 ");
     expect_start("EVENTS COUNT all\n", "-BADARG argument 2 ");
@@ -92,8 +92,8 @@ static void silences_are_listed(void **state)
     expect("SILENCE web 30\n", "+OK\r\n");
     w.time.wall_us += 9000000;
     expect("SILENCE\n", "*2\r\n%3\r\n" FIELD("$7\r\nservice", "$4\r\ndb-*") FIELD("$4\r\nleft", ":7191")
-                             FIELD("$4\r\nnote", "$6\r\na move") "%3\r\n" FIELD("$7\r\nservice", "$3\r\nweb")
-                                 FIELD("$4\r\nleft", ":21") FIELD("$4\r\nnote", "$0\r\n"));
+                            FIELD("$4\r\nnote", "$6\r\na move") "%3\r\n" FIELD("$7\r\nservice", "$3\r\nweb")
+                                FIELD("$4\r\nleft", ":21") FIELD("$4\r\nnote", "$0\r\n"));
     expect("SILENCE db-* 0\n", "+OK\r\n");
     expect_start("SILENCE\n", "*1\r\n");
     expect_start("SILENCE web\n", "-BADARG for how long?");
@@ -111,17 +111,20 @@ static void repeating_a_registration_renews_it(void **state)
 
 static void every_option_arrives(void **state)
 {
-    expect_start("REGISTER web 10.0.0.5,2001:db8::1 8080 id a ttl 5m WEIGHT 3 PRIORITY 2 TAG v1 TAG blue META k v META k2 \"v 2\" "
+    expect_start("REGISTER web 10.0.0.5,2001:db8::1 8080 id a ttl 5m WEIGHT 3 PRIORITY 2 TAG v1 TAG blue META k v META "
+                 "k2 \"v 2\" "
                  "PORT http 80 PORT stats 9/udp CHECK \"ttl 15s\"\n",
                  "*3\r\n$1\r\na\r\n:300\r\n");
     expect("LIST web\n",
            "*1\r\n*34\r\n$2\r\nid\r\n$1\r\na\r\n$7\r\naddress\r\n$20\r\n10.0.0.5,2001:db8::1\r\n$4\r\nport\r\n:8080\r\n"
-           "$5\r\nstate\r\n$8\r\nstarting\r\n$6\r\nserved\r\n:0\r\n$10\r\nstate_left\r\n:0\r\n$6\r\nweight\r\n:3\r\n$8\r\npriority\r\n:2\r\n$4\r\ntags\r\n*2\r\n$2\r\nv1\r\n$4\r\nblue\r\n"
+           "$5\r\nstate\r\n$8\r\nstarting\r\n$6\r\nserved\r\n:0\r\n$10\r\nstate_left\r\n:0\r\n$6\r\nweight\r\n:3\r\n$"
+           "8\r\npriority\r\n:2\r\n$4\r\ntags\r\n*2\r\n$2\r\nv1\r\n$4\r\nblue\r\n"
            "$4\r\nmeta\r\n*4\r\n$1\r\nk\r\n$1\r\nv\r\n$2\r\nk2\r\n$3\r\nv 2\r\n"
            "$5\r\nports\r\n*2\r\n*3\r\n$4\r\nhttp\r\n:80\r\n$3\r\ntcp\r\n*3\r\n$5\r\nstats\r\n:9\r\n$3\r\nudp\r\n"
            "$5\r\nlease\r\n:300\r\n$8\r\nlease_ms\r\n:300000\r\n$4\r\nleft\r\n:300\r\n$10\r\nregistered\r\n:0\r\n"
            "$8\r\nrevision\r\n:1001\r\n"
-           "$6\r\nchecks\r\n*1\r\n*10\r\n$5\r\ncheck\r\n$7\r\nttl 15s\r\n$4\r\nfrom\r\n$8\r\ninstance\r\n$6\r\nstatus\r\n$4\r\nnone\r\n$5\r\nsince\r\n:0\r\n"
+           "$6\r\nchecks\r\n*1\r\n*10\r\n$5\r\ncheck\r\n$7\r\nttl "
+           "15s\r\n$4\r\nfrom\r\n$8\r\ninstance\r\n$6\r\nstatus\r\n$4\r\nnone\r\n$5\r\nsince\r\n:0\r\n"
            "$6\r\noutput\r\n$-1\r\n");
     expect("REPORT web a PASSING \"all is well\"\n", "+OK\r\n");
     expect_has("LIST web\n", "$5\r\nstate\r\n$7\r\npassing\r\n");
@@ -130,13 +133,16 @@ static void every_option_arrives(void **state)
 
 static void regions_are_listed_when_there_are_some(void **state)
 {
-    expect_start("REGISTER web 10.0.0.5 80 ID a REGION EU_west-1a ADDR office 203.0.113.7 ADDR us 203.0.113.8,2001:db8::8\n", "*3\r\n");
+    expect_start(
+        "REGISTER web 10.0.0.5 80 ID a REGION EU_west-1a ADDR office 203.0.113.7 ADDR us 203.0.113.8,2001:db8::8\n",
+        "*3\r\n");
     expect_has("LIST web\n", "*1\r\n*38\r\n");
     expect_has("LIST web\n", "$6\r\nregion\r\n$10\r\neu-west-1a\r\n"
                              "$16\r\nregion_addresses\r\n*4\r\n$6\r\noffice\r\n$11\r\n203.0.113.7\r\n"
                              "$2\r\nus\r\n$23\r\n203.0.113.8,2001:db8::8\r\n$5\r\nlease\r\n");
     expect_start("REGISTER web 10.0.0.5 80 ID a REGION a/b\n", "-BADARG region \"a/b\": a name is 1 to 63 ");
-    expect_start("REGISTER web 10.0.0.5 80 ID a ADDR office\n", "-BADARG argument 6: ADDR lacks its value: ADDR region address");
+    expect_start("REGISTER web 10.0.0.5 80 ID a ADDR office\n",
+                 "-BADARG argument 6: ADDR lacks its value: ADDR region address");
     expect_start("REGISTER web 10.0.0.5 80 ID a REGION b REGION c\n", "-BADARG argument 8: REGION is given twice");
 }
 
@@ -159,10 +165,14 @@ static void permanent_instances_have_no_end(void **state)
 static void services_are_listed_with_their_states(void **state)
 {
     expect("LIST\n", "*0\r\n");
-    expect_start("REGISTER User_Service 10.0.0.5 80 ID a\nREGISTER user-service 10.0.0.6 80 CHECK \"ttl 5s\"\n", "*3\r\n");
-    expect("LIST\n", "*1\r\n*26\r\n$4\r\nname\r\n$12\r\nUser_Service\r\n$10\r\nregistered\r\n:2\r\n$6\r\nserved\r\n:1\r\n"
-                     "$8\r\nstarting\r\n:1\r\n$7\r\npassing\r\n:1\r\n$7\r\nwarning\r\n:0\r\n$8\r\ncritical\r\n:0\r\n$8\r\ndraining\r\n:0\r\n"
-                     "$11\r\nmaintenance\r\n:0\r\n$4\r\nheld\r\n:0\r\n$4\r\nlost\r\n:0\r\n$8\r\nrevision\r\n:1002\r\n$5\r\nguard\r\n:0\r\n");
+    expect_start("REGISTER User_Service 10.0.0.5 80 ID a\nREGISTER user-service 10.0.0.6 80 CHECK \"ttl 5s\"\n",
+                 "*3\r\n");
+    expect("LIST\n",
+           "*1\r\n*26\r\n$4\r\nname\r\n$12\r\nUser_Service\r\n$10\r\nregistered\r\n:2\r\n$6\r\nserved\r\n:1\r\n"
+           "$8\r\nstarting\r\n:1\r\n$7\r\npassing\r\n:1\r\n$7\r\nwarning\r\n:0\r\n$8\r\ncritical\r\n:0\r\n$"
+           "8\r\ndraining\r\n:0\r\n"
+           "$11\r\nmaintenance\r\n:0\r\n$4\r\nheld\r\n:0\r\n$4\r\nlost\r\n:0\r\n$8\r\nrevision\r\n:1002\r\n$"
+           "5\r\nguard\r\n:0\r\n");
     expect("LIST nobody\n", "*0\r\n");
     expect_start("LIST user_service CONSISTENT\n", "*2\r\n");
     expect_start("LIST CONSISTENT\n", "*1\r\n*26\r\n");
@@ -209,9 +219,12 @@ static void a_session_ends_with_its_connection(void **state)
 
 static void replies_keep_the_order_of_requests(void **state)
 {
-    expect("REGISTER web 10.0.0.5 80 ID a\nPING\nRENEW web a\nRENEW web b\nNOSUCH\nPING x\nPICK web\nDEREGISTER web a\nPICK web\n",
-           "*3\r\n$1\r\na\r\n:30\r\n:1001\r\n+PONG\r\n:30\r\n-NOLEASE no instance \"b\" of service \"web\"; register again\r\n"
-           "-BADARG unknown verb \"NOSUCH\"; HELP lists the verbs\r\n$1\r\nx\r\n*3\r\n$8\r\n10.0.0.5\r\n:80\r\n$1\r\na\r\n:1\r\n"
+    expect("REGISTER web 10.0.0.5 80 ID a\nPING\nRENEW web a\nRENEW web b\nNOSUCH\nPING x\nPICK web\nDEREGISTER web "
+           "a\nPICK web\n",
+           "*3\r\n$1\r\na\r\n:30\r\n:1001\r\n+PONG\r\n:30\r\n-NOLEASE no instance \"b\" of service \"web\"; register "
+           "again\r\n"
+           "-BADARG unknown verb \"NOSUCH\"; HELP lists the "
+           "verbs\r\n$1\r\nx\r\n*3\r\n$8\r\n10.0.0.5\r\n:80\r\n$1\r\na\r\n:1\r\n"
            "-UNAVAILABLE nobody has registered \"web\"\r\n");
 }
 
@@ -283,9 +296,10 @@ static void what_redis_clients_ask_is_answered(void **state)
     expect("CONFIG GET save\nCONFIG GET appendonly\nCONFIG GET maxmemory\n",
            "*2\r\n$4\r\nsave\r\n$0\r\n\r\n*2\r\n$10\r\nappendonly\r\n$2\r\nno\r\n*0\r\n");
     expect("COMMAND INFO renew nosuch\n", "*2\r\n*6\r\n$5\r\nrenew\r\n:3\r\n*1\r\n+fast\r\n:0\r\n:0\r\n:0\r\n$-1\r\n");
-    expect("COMMAND DOCS drain\n", "*2\r\n$5\r\ndrain\r\n*6\r\n$7\r\nsummary\r\n$82\r\ntakes an instance out of the answers; "
-                                   "answers the seconds until it is safe to stop\r\n$5\r\nsince\r\n$5\r\n0.1.0\r\n"
-                                   "$5\r\ngroup\r\n$7\r\ngeneric\r\n");
+    expect("COMMAND DOCS drain\n",
+           "*2\r\n$5\r\ndrain\r\n*6\r\n$7\r\nsummary\r\n$82\r\ntakes an instance out of the answers; "
+           "answers the seconds until it is safe to stop\r\n$5\r\nsince\r\n$5\r\n0.1.0\r\n"
+           "$5\r\ngroup\r\n$7\r\ngeneric\r\n");
     expect_start("COMMAND COUNT\n", ":");
     expect_start("COMMAND\n", "*");
     expect_start("COMMAND LIST\n", "*");
@@ -296,7 +310,8 @@ static void what_redis_clients_ask_is_answered(void **state)
 
 static void hello_chooses_the_protocol(void **state)
 {
-    expect("HELLO\n", "*14\r\n$6\r\nserver\r\n$8\r\nrollcall\r\n$7\r\nversion\r\n$5\r\n0.1.0\r\n$5\r\nproto\r\n:2\r\n$2\r\nid\r\n:1\r\n"
+    expect("HELLO\n", "*14\r\n$6\r\nserver\r\n$8\r\nrollcall\r\n$7\r\nversion\r\n$5\r\n0.1.0\r\n$5\r\nproto\r\n:2\r\n$"
+                      "2\r\nid\r\n:1\r\n"
                       "$4\r\nmode\r\n$10\r\nstandalone\r\n$4\r\nrole\r\n$6\r\nmaster\r\n$7\r\nmodules\r\n*0\r\n");
     expect_start("HELLO 3 SETNAME me\n", "%7\r\n$6\r\nserver\r\n");
     expect("CLIENT GETNAME\n", "$2\r\nme\r\n");
@@ -338,7 +353,8 @@ static void quit_and_noise_end_the_connection(void **state)
     expect("QUIT\nPING\n", "+OK\r\n");
     assert_true(w.is_closed);
     protocol_reconnect(&w);
-    expect_start("POST /x HTTP/1.1\r\nHost: localhost\r\n\r\nREGISTER evil 10.0.0.1 80\r\n", "-BADARG this port speaks the rollcall");
+    expect_start("POST /x HTTP/1.1\r\nHost: localhost\r\n\r\nREGISTER evil 10.0.0.1 80\r\n",
+                 "-BADARG this port speaks the rollcall");
     assert_true(w.is_closed);
     protocol_reconnect(&w);
     expect_start("Host: localhost\n", "-BADARG this port speaks");

@@ -59,8 +59,8 @@ static void both_name_every_option(void **state)
     buf_fini(&man);
 }
 
-/* Takes the comment sign off every line that looks like "#key = value" or "#[section]", up to [notify NAME]: which of its keys may stand
- * together depends on the type. */
+/* Takes the comment sign off every line that looks like "#key = value" or "#[section]", up to [notify NAME]: which of
+ * its keys may stand together depends on the type. */
 static void uncomment(struct buf *sample, struct buf *out)
 {
     const char *at = buf_cstr(sample), *end = strstr(at, "#[notify ");

@@ -41,9 +41,8 @@ static void the_first_address_that_others_reach_is_taken(void **state)
 
 static void an_address_is_one_place(void **state)
 {
-    const char *where =
-        "t.conf:4: [etcd] address: it should be the one address and port at which other nodes reach this one, as "
-        "10.0.0.5:5380";
+    const char *where = "t.conf:4: [etcd] address: it should be the one address and port at which other nodes reach "
+                        "this one, as 10.0.0.5:5380";
     config_bad(ETCD "address = 0.0.0.0:5380\n", where);
     config_bad(ETCD "address = 10.0.0.5:0\n", where);
     config_bad(ETCD "address = unix:/s\n", where);
@@ -101,15 +100,19 @@ static void what_is_imported_has_no_lease(void **state)
 {
     config_free(config_good("[registry]\nallow_permanent = no\n[etcd]\nendpoints = a:1\nimport = plain:/svc\n"));
     config_bad(HERE ETCD "import = plain:/svc\n[registry]\nallow_permanent = no\n",
-               "t.conf:7: [etcd] import: in a cluster it needs [registry] allow_permanent = yes: it has no lease but its key's");
+               "t.conf:7: [etcd] import: in a cluster it needs [registry] allow_permanent = yes: it has no lease but "
+               "its key's");
 }
 
 static void imports_have_a_form(void **state)
 {
-#define WRONG(text) "t.conf:2: [etcd] import: \"" text "\" should be the beginning of keys, as plain:/svc, or names of services that are " \
-                    "keys themselves, as plain:=user_service|video_service"
-    config_bad("[etcd]\nimport = /svc\n", "t.conf:2: [etcd] import: \"/svc\" should be skydns:, endpoints: or plain: with the "
-                                          "beginning of the keys behind it, as skydns:/skydns");
+#define WRONG(text)                                                                                                    \
+    "t.conf:2: [etcd] import: \"" text                                                                                 \
+    "\" should be the beginning of keys, as plain:/svc, or names of services that are "                                \
+    "keys themselves, as plain:=user_service|video_service"
+    config_bad("[etcd]\nimport = /svc\n",
+               "t.conf:2: [etcd] import: \"/svc\" should be skydns:, endpoints: or plain: with the "
+               "beginning of the keys behind it, as skydns:/skydns");
     config_bad("[etcd]\nimport = plain:web=/nodes\n", WRONG("plain:web=/nodes"));
     config_bad("[etcd]\nimport = plain:=/nodes\n", WRONG("plain:=/nodes"));
     config_bad("[etcd]\nimport = plain:/svc plain:/b\n", WRONG("plain:/svc plain:/b"));
@@ -117,15 +120,18 @@ static void imports_have_a_form(void **state)
 
 static void exports_have_keys_of_their_own(void **state)
 {
-    config_free(config_good(HERE ETCD "export = plain:/rollcall2, endpoints:/svc, plain:=web|api, endpoints:=webapi|ap\n"));
+    config_free(
+        config_good(HERE ETCD "export = plain:/rollcall2, endpoints:/svc, plain:=web|api, endpoints:=webapi|ap\n"));
     config_bad("[etcd]\nendpoints = a:1\nexport = plain:=web|video, endpoints:=api|video\n",
                "t.conf:3: [etcd] export: web|video and api|video: each form needs keys of its own");
     config_bad("[etcd]\nendpoints = a:1\nexport = plain:/svc, endpoints:/svc/\n",
                "t.conf:3: [etcd] export: /svc and /svc/: each form needs keys of its own");
     config_bad("[etcd]\nendpoints = a:1\nexport = plain:/svc/eu, endpoints:/svc\n",
                "t.conf:3: [etcd] export: /svc/eu and /svc: each form needs keys of its own");
-    config_bad(HERE ETCD "export = plain:/rollcall\n", "t.conf:7: [etcd] export: the keys below prefix are the cluster's own");
-    config_bad(HERE ETCD "export = plain:/rollcall/nodes\n", "t.conf:7: [etcd] export: the keys below prefix are the cluster's own");
+    config_bad(HERE ETCD "export = plain:/rollcall\n",
+               "t.conf:7: [etcd] export: the keys below prefix are the cluster's own");
+    config_bad(HERE ETCD "export = plain:/rollcall/nodes\n",
+               "t.conf:7: [etcd] export: the keys below prefix are the cluster's own");
 }
 
 int main(void)

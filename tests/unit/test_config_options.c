@@ -1,4 +1,5 @@
-/* Every option: its default, values at and past its bounds, a value of the wrong form, and whether a reload may change it. */
+/* Every option: its default, values at and past its bounds, a value of the wrong form, and whether a reload may change
+ * it. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -14,8 +15,8 @@
 #define RELOADS false
 #define FIXED   true
 
-/* What the contract says of each option, written down a second time. `low` and `high` are still right, `below` and `above`
- * are not; NULL where there is no such value. `other` is right and differs from the default. */
+/* What the contract says of each option, written down a second time. `low` and `high` are still right, `below` and
+ * `above` are not; NULL where there is no such value. `other` is right and differs from the default. */
 static const struct expected {
     const char *section, *key, *value, *dev_value, *low, *high, *below, *above, *other;
     bool is_fixed;
@@ -49,13 +50,14 @@ static const struct expected {
     {"dns", "tcp_clients", "2000", NULL, "1", "1000000", "0", "1000001", "5", RELOADS},
     {"dns", "tcp_clients_per_address", "200", NULL, "1", "1000000", "0", "1000001", "5", RELOADS},
     {"dns", "rate_limit", "1000", NULL, "0", "1000000", "-1", "1000001", "5", RELOADS},
-    {"dns", "rate_limit_except", "local, 10.0.0.0/8, 100.64.0.0/10, 172.16.0.0/12, 192.168.0.0/16, fc00::/7", NULL, "", "local, ::1/128",
-     NULL, "all", "10.0.0.0/8", RELOADS},
+    {"dns", "rate_limit_except", "local, 10.0.0.0/8, 100.64.0.0/10, 172.16.0.0/12, 192.168.0.0/16, fc00::/7", NULL, "",
+     "local, ::1/128", NULL, "all", "10.0.0.0/8", RELOADS},
     {"dns", "cookie_secret_file", "", NULL, "/c", NULL, NULL, "c", "/c", RELOADS},
     {"dns", "region", "", NULL, NULL, NULL, "-", "eu west", NULL, RELOADS},
     {"dns", "region_threshold", "70", NULL, "1", "100", "0", "101", "50", RELOADS},
     {"dns", "client_subnet_from", "", NULL, "0.0.0.0/0", "local, ::1/128", NULL, "all", "10.0.0.53", RELOADS},
-    {"forward", "upstreams", "/etc/resolv.conf", "no", "192.0.2.1", "[::1]:53, dns.example, /r", NULL, "dns..example", "192.0.2.1:5353", RELOADS},
+    {"forward", "upstreams", "/etc/resolv.conf", "no", "192.0.2.1", "[::1]:53, dns.example, /r", NULL, "dns..example",
+     "192.0.2.1:5353", RELOADS},
     {"forward", "as", "", NULL, NULL, NULL, ".", "service.local", NULL, RELOADS},
     {"forward", "allow", "local", NULL, "0.0.0.0/0", "local, ::1/128", "", "all", "10.0.0.0/8", RELOADS},
     {"forward", "timeout", "4s", NULL, "100ms", "60s", "99ms", "61s", "1s", RELOADS},
@@ -85,7 +87,8 @@ static const struct expected {
     {"registry", "max_meta_bytes", "4k", NULL, "0", "60k", "-1", "61k", "512", RELOADS},
     {"registry", "max_ports", "16", NULL, "0", "256", "-1", "257", "5", RELOADS},
     {"registry", "max_checks", "8", NULL, "0", "64", "-1", "65", "5", RELOADS},
-    {"http", "listen", "127.0.0.1:8500", NULL, "127.0.0.1:0", "unix:/s,[::1]:1", NULL, "10.0.0.1:80", "127.0.0.1:1", FIXED},
+    {"http", "listen", "127.0.0.1:8500", NULL, "127.0.0.1:0", "unix:/s,[::1]:1", NULL, "10.0.0.1:80", "127.0.0.1:1",
+     FIXED},
     {"http", "tls_listen", "", NULL, NULL, NULL, "x", "127.0.0.1:8501", NULL, FIXED},
     {"http", "tls_cert", "", NULL, "/c", NULL, NULL, "c", "/c", FIXED},
     {"http", "tls_key", "", NULL, "/k", NULL, NULL, "k", "/k", FIXED},
@@ -105,7 +108,8 @@ static const struct expected {
     {"health", "ca_file", "", NULL, "/c", NULL, NULL, NULL, "/c", FIXED},
     {"store", "type", "sqlite", "memory", "memory", NULL, "", "disk", NULL, FIXED},
     {"store", "path", "", NULL, "/p", NULL, NULL, "p", "/p", FIXED},
-    {"etcd", "endpoints", "127.0.0.1:2379", NULL, "etcd-1", "[2001:db8::5],e:65535", "e:0", "http://e:2379", "10.0.0.5", FIXED},
+    {"etcd", "endpoints", "127.0.0.1:2379", NULL, "etcd-1", "[2001:db8::5],e:65535", "e:0", "http://e:2379", "10.0.0.5",
+     FIXED},
     {"etcd", "prefix", "/rollcall/", NULL, "/", NULL, NULL, NULL, "/a/", FIXED},
     {"etcd", "node", "", NULL, "a", NULL, NULL, NULL, "a", FIXED},
     {"etcd", "address", "", NULL, "10.0.0.5:5380", NULL, NULL, NULL, "10.0.0.5:5380", FIXED},

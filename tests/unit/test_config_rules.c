@@ -123,8 +123,7 @@ static void domains(void **state)
     config_free(config_good(text));
     snprintf(text, sizeof(text), "[dns]\ndomain = %s.%s\n", label, label);
     struct err e;
-    assert_int_equal(config_parse(text, strlen(text), "t", &(struct config_source){.path = NULL}, &c, &e),
-                     ERR_BADARG);
+    assert_int_equal(config_parse(text, strlen(text), "t", &(struct config_source){.path = NULL}, &c, &e), ERR_BADARG);
     assert_non_null(strstr(e.text, "is too long: a domain has at most 120 bytes"));
 }
 
@@ -174,8 +173,8 @@ static void a_listener_beyond_loopback_needs_a_password(void **state)
 static void scripts_and_the_server_have_one_user_or_root(void **state)
 {
     config_bad("[server]\nuser = nobody\n[script a]\ncommand = /bin/true\nuser = daemon\n",
-               "t.conf:5: [script a] user: a server that runs as [server] user nobody cannot run scripts as daemon; leave "
-               "one of the two out");
+               "t.conf:5: [script a] user: a server that runs as [server] user nobody cannot run scripts as daemon; "
+               "leave one of the two out");
     config_free(config_good("[server]\nuser = nobody\n[script a]\ncommand = /bin/true\nuser = nobody\n"));
     config_free(config_good("[server]\nuser = root\n[script a]\ncommand = /bin/true\nuser = daemon\n"));
     config_free(config_good("[script a]\ncommand = /bin/true\nuser = daemon\n"));
@@ -193,7 +192,8 @@ static void leases_are_ordered(void **state)
 
 static void holds_are_ordered(void **state)
 {
-    config_bad("[health]\nflap_hold = 20m\n", "t.conf:2: [health] flap_hold: 20m is more than flap_hold_max, which is 10m");
+    config_bad("[health]\nflap_hold = 20m\n",
+               "t.conf:2: [health] flap_hold: 20m is more than flap_hold_max, which is 10m");
     config_free(config_good("[health]\nflap_hold = 10m\n"));
 }
 
@@ -252,8 +252,10 @@ static void notifiers_have_what_their_type_needs(void **state)
         {1, "type = exec", "[notify x] command: exec needs a program, as /usr/local/bin/page-somebody"},
         {4, "type = mail\nto = root\nserver = /a",
          "[notify x] server: of mail it is a host, as smtp.example.com:587, and of syslog a socket, as /dev/log"},
-        {5, "type = mail\nto = root\nserver = a\ncommand = /c", "[notify x] command: server is there, too; which of them takes the mail?"},
-        {4, "type = webhook\nurl = http://a\nuser = a", "[notify x] user: it needs its password, or better password_file"},
+        {5, "type = mail\nto = root\nserver = a\ncommand = /c",
+         "[notify x] command: server is there, too; which of them takes the mail?"},
+        {4, "type = webhook\nurl = http://a\nuser = a",
+         "[notify x] user: it needs its password, or better password_file"},
         {3, "type = exec\nto = root\ncommand = /c", "[notify x] to: it belongs to type = mail"},
         {3, "type = syslog\npassword_file = /p\npassword = p", "[notify x] password_file: password is there, too"},
         {3, "type = syslog\nsecret_file = /p\nsecret = p", "[notify x] secret_file: secret is there, too"},
@@ -264,8 +266,9 @@ static void notifiers_have_what_their_type_needs(void **state)
         snprintf(message, sizeof(message), "t.conf:%d: %s", cases[i].line, cases[i].message);
         config_bad(text, message);
     }
-    struct config *c = config_good("[notify a]\ntype = syslog\nevents = empty, back\nservices = web, db-*\nquiet = 22:00-07:30\n"
-                                   "[notify b]\ntype = mail\nto = root\nserver = smtps://[::1]:465\n");
+    struct config *c =
+        config_good("[notify a]\ntype = syslog\nevents = empty, back\nservices = web, db-*\nquiet = 22:00-07:30\n"
+                    "[notify b]\ntype = mail\nto = root\nserver = smtps://[::1]:465\n");
     assert_int_equal(c->n_notify, 2);
     assert_int_equal(c->notify[0].events, 1 << 5 | 1 << 6);
     assert_string_equal(c->notify[0].services[1], "db-*");
@@ -277,10 +280,11 @@ static void notifiers_have_what_their_type_needs(void **state)
 
 static void upstreams_are_addresses_hosts_or_files(void **state)
 {
-    struct config *c = config_good("[forward]\nupstreams = 192.0.2.1, 2001:db8::1, [::1]:5353, 127.0.0.1:54, /run/r, "
-                                   "dns.example, Dns-2:54\n"
-                                   "allow = local, 10.0.0.0/8\n"
-                                   "[forward Corp.Example.]\nupstreams = 10.0.0.1\n[forward x.corp.example]\nupstreams = no\n");
+    struct config *c =
+        config_good("[forward]\nupstreams = 192.0.2.1, 2001:db8::1, [::1]:5353, 127.0.0.1:54, /run/r, "
+                    "dns.example, Dns-2:54\n"
+                    "allow = local, 10.0.0.0/8\n"
+                    "[forward Corp.Example.]\nupstreams = 10.0.0.1\n[forward x.corp.example]\nupstreams = no\n");
     const struct config_upstream *u = c->forward.upstreams;
     assert_int_equal(c->forward.n_upstreams, 7);
     assert_true(!u[0].is_v6 && u[0].port == 53 && u[0].address[3] == 1);
@@ -295,9 +299,10 @@ static void upstreams_are_addresses_hosts_or_files(void **state)
     assert_memory_equal(c->forward_domains[0].domain.wire, "\4corp\7example", 14);
     assert_int_equal(c->forward_domains[1].n_upstreams, 0);
     config_free(c);
-    config_bad("[forward]\nupstreams = 192.0.2\n",
-               "t.conf:2: [forward] upstreams: \"192.0.2\" should be an address or a host, as 192.0.2.53, 192.0.2.53:5353, "
-               "[2001:db8::53]:5353 or dns.example.com, or the path of a file like /etc/resolv.conf");
+    config_bad(
+        "[forward]\nupstreams = 192.0.2\n",
+        "t.conf:2: [forward] upstreams: \"192.0.2\" should be an address or a host, as 192.0.2.53, 192.0.2.53:5353, "
+        "[2001:db8::53]:5353 or dns.example.com, or the path of a file like /etc/resolv.conf");
     config_bad("[forward]\nallow =\n",
                "t.conf:2: [forward] allow: somebody must be allowed, as local; to forward nothing set upstreams = no");
 }
@@ -311,8 +316,8 @@ static void a_domain_is_forwarded_by_one_section_and_is_not_ours(void **state)
                "t.conf:3: this domain has a section already");
     config_bad("[forward Service.local]\nupstreams = 10.0.0.1\n",
                "t.conf:1: service.local. is answered here; only a domain below it can be another cluster's");
-    static const char one_domain[] = "t.conf:1: a domain is expected, as [forward corp.example]: all names below it are meant. Names "
-                                     "of addresses are below 168.192.in-addr.arpa, and the like";
+    static const char one_domain[] = "t.conf:1: a domain is expected, as [forward corp.example]: all names below it "
+                                     "are meant. Names of addresses are below 168.192.in-addr.arpa, and the like";
     config_bad("[forward *.corp.lan]\nupstreams = 10.0.0.1\n", one_domain);
     config_bad("[forward 192.168.0.0/16]\nupstreams = 10.0.0.1\n", one_domain);
     config_bad("[forward]\nupstreams = none\n",
@@ -326,8 +331,9 @@ static void clusters_have_sections_and_services_name_them(void **state)
 #define DC(n) "[forward dc" #n ".service.local]\nupstreams = 10." #n ".0.53\n"
     static const char why[] = "each of these needs a section inside a domain of [dns], as [forward dc2.service.local]";
     char text[256];
-    struct config *c = config_good(DC(2) "as = Service.local\n" DC(3) "[dns]\nfailover = DC3.service.local, dc2.service.local.\n"
-                                   "[service web]\nfailover = dc2.service.local\n[service db]\nfailover =\n[service x]\nttl = 7\n");
+    struct config *c = config_good(DC(2) "as = Service.local\n" DC(
+        3) "[dns]\nfailover = DC3.service.local, dc2.service.local.\n"
+           "[service web]\nfailover = dc2.service.local\n[service db]\nfailover =\n[service x]\nttl = 7\n");
     assert_memory_equal(c->forward_domains[0].as.wire, "\7service\5local", 15);
     assert_true(c->forward_domains[0].is_cluster);
     assert_memory_equal(c->dns.policy.failover, "\2\1\0\0", 4);
@@ -339,10 +345,12 @@ static void clusters_have_sections_and_services_name_them(void **state)
     config_bad("[dns]\nfailover = dc2.service.local\n", text);
     snprintf(text, sizeof(text), "t.conf:4: [service web] failover: %s", why);
     config_bad("[forward corp.example]\nupstreams = 10.0.0.1\n[service web]\nfailover = corp.example\n", text);
-    config_bad("[service web]\nfailover = a,b,c,d,e\n", "t.conf:2: [service web] failover: too many: at most 4 clusters are asked");
+    config_bad("[service web]\nfailover = a,b,c,d,e\n",
+               "t.conf:2: [service web] failover: too many: at most 4 clusters are asked");
     config_bad("[forward]\nas = service.local\n",
                "t.conf:2: [forward] as: belongs into a section like [forward dc2.service.local]");
-    config_bad(DC(2) "as = .\n", "t.conf:3: [forward dc2.service.local] as: \".\" should be a domain, as service.local");
+    config_bad(DC(2) "as = .\n",
+               "t.conf:3: [forward dc2.service.local] as: \".\" should be a domain, as service.local");
 #undef DC
 }
 

@@ -113,8 +113,7 @@ static void a_service_name_of_62_bytes_arrives_whole(void **state)
     config_free(c);
     struct err e;
     snprintf(text, sizeof(text), "[service %sa]\n", name);
-    assert_int_equal(config_parse(text, strlen(text), "t", &(struct config_source){.path = NULL}, &c, &e),
-                     ERR_BADARG);
+    assert_int_equal(config_parse(text, strlen(text), "t", &(struct config_source){.path = NULL}, &c, &e), ERR_BADARG);
 }
 
 static void a_long_line_is_kept_whole_or_refused(void **state)

@@ -27,10 +27,10 @@ static struct world {
     struct core *core;
     uint64_t feed_on_reply; /* request that the reply hook feeds once; 0: none */
     size_t n_replies;
-    size_t n_waiting; /* effects that nobody waited for */
-    struct instance *changed; /* by EVENT_DRAIN; NULL: none */
-    const char *file;         /* that defines it */
-    struct store_op noted;    /* the last note */
+    size_t n_waiting;              /* effects that nobody waited for */
+    struct instance *changed;      /* by EVENT_DRAIN; NULL: none */
+    const char *file;              /* that defines it */
+    struct store_op noted;         /* the last note */
     const struct store_news *told; /* by a shared store, once */
 } w;
 
@@ -110,13 +110,11 @@ int registry_step(struct registry *r, const struct event *ev, uint64_t now_ms, s
         }
         bool ok = ev->u.news->kind == NEWS_DONE;
         uint64_t ticket = ev->u.news->ticket;
-        if (ticket == BACKLOG_TICKET) {
+        if (ticket == BACKLOG_TICKET)
             break;
-        }
         note("%s(%d) ", ok ? "committed" : "failed", (int)ticket);
-        if (ok) {
+        if (ok)
             effect_add(out, EFFECT_CHANGE);
-        }
         struct effect *e = effect_add(out, EFFECT_REPLY);
         e->u.reply.request = ticket;
         e->u.reply.code = ok ? 0 : ERR_UNAVAILABLE;
@@ -257,9 +255,8 @@ static int fake_submit(struct store *s, const struct store_op *op)
     if (op->kind == STORE_NOTE)
         w.noted = *op;
     note("submit(%d) ", (int)op->ticket);
-    if (w.submit_rc == 0) {
+    if (w.submit_rc == 0)
         w.submitted[w.n_submitted++] = op->ticket;
-    }
     return w.submit_rc;
 }
 
@@ -273,15 +270,13 @@ static size_t fake_poll(struct store *s, struct store_news *out, size_t cap)
     }
     if (w.backlog > 0) {
         n = w.backlog < cap ? w.backlog : cap;
-        for (size_t i = 0; i < n; i++) {
+        for (size_t i = 0; i < n; i++)
             out[i] = (struct store_news){.kind = NEWS_DONE, .ticket = BACKLOG_TICKET};
-        }
         w.backlog -= n;
         return n;
     }
-    for (size_t i = 0; i < n; i++) {
+    for (size_t i = 0; i < n; i++)
         out[i] = (struct store_news){.kind = NEWS_DONE, .ticket = w.submitted[i]};
-    }
     memmove(w.submitted, w.submitted + n, (w.n_submitted - n) * sizeof(w.submitted[0]));
     w.n_submitted -= n;
     return n;
@@ -292,7 +287,7 @@ static void on_reply(void *arg, const struct effect *x)
     const struct effect *e = x;
     w.n_replies++;
     note("reply(%d,%s) ", (int)e->u.reply.request,
-         e->u.reply.code != 0    ? "no"
+         e->u.reply.code != 0      ? "no"
          : e->u.reply.desc != NULL ? e->u.reply.desc->id
                                    : "ok");
     if (w.feed_on_reply != 0) {
@@ -547,7 +542,8 @@ static void turn_takes_so_many_writes(void **state)
     }
 }
 
-/* What files define is not in the store, but how it is, for the next start: nobody waits for that, whatever becomes of it. */
+/* What files define is not in the store, but how it is, for the next start: nobody waits for that, whatever becomes of
+ * it. */
 static void the_state_of_a_files_instance_is_noted(void **state)
 {
     struct description *d = calloc(1, sizeof(*d) + 2);
@@ -577,7 +573,8 @@ static void the_state_of_a_files_instance_is_noted(void **state)
 /* Renewals that come together: the memory of all is asked for first, then each is fed, in order. */
 static void renewals_are_looked_ahead(void **state)
 {
-    struct event renewals[3] = {{.type = EVENT_RENEW, .request = 5}, {.type = EVENT_RENEW, .request = 6}, {.type = EVENT_RENEW, .request = 7}};
+    struct event renewals[3] = {
+        {.type = EVENT_RENEW, .request = 5}, {.type = EVENT_RENEW, .request = 6}, {.type = EVENT_RENEW, .request = 7}};
     core_renewals(w.core, renewals, 3, &now);
     expect("ahead(3) mark-lease mark-lease mark-lease ");
     core_turn(w.core, &now);

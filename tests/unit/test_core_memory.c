@@ -152,9 +152,8 @@ static void scenario(struct plane *p, void (*break_memory)(unsigned), unsigned n
 static void check(struct plane *p)
 {
     turns(p, 10); /* with memory again */
-    for (unsigned i = 1; i <= 8; i++) {
+    for (unsigned i = 1; i <= 8; i++)
         assert_int_equal(p->replies[i], 1);
-    }
     assert_int_equal(addresses(p), served(p));
     turns(p, 300); /* 7.5 s: the leases of a and b are over, the instance with a check stays */
     assert_int_equal(served(p), 0);
@@ -185,9 +184,8 @@ static void acknowledged_is_visible(void **state)
         assert_int_equal(p.replies[i], 1);
         assert_int_equal(p.code[i], 0);
     }
-    for (unsigned i = 0; i < 4; i++) {
+    for (unsigned i = 0; i < 4; i++)
         description_unref(d[i]);
-    }
     plane_fini(&p);
 }
 

@@ -73,8 +73,8 @@ static void test_addresses(void **state)
         {"ffff:ffff:ffff:ffff:ffff:ffff:ffff:ffff", NULL, NULL},
         {"fdff:ffff:ffff:ffff:ffff:ffff:ffff:ffff", "fdff:ffff:ffff:ffff:ffff:ffff:ffff:ffff",
          "fdff-ffff-ffff-ffff-ffff-ffff-ffff-ffff-8080"},
-        {"223.255.255.255,fdff:ffff:ffff:ffff:ffff:ffff:ffff:ffff", "223.255.255.255,fdff:ffff:ffff:ffff:ffff:ffff:ffff:ffff",
-         "223-255-255-255-8080"},
+        {"223.255.255.255,fdff:ffff:ffff:ffff:ffff:ffff:ffff:ffff",
+         "223.255.255.255,fdff:ffff:ffff:ffff:ffff:ffff:ffff:ffff", "223-255-255-255-8080"},
         {"100.20.3.0", "100.20.3.0", "100-20-3-0-8080"},
         {"localhost", "localhost", "localhost-8080"},
         {"DB_1.example.com", "DB_1.example.com", "DB-1-example-com-8080"},
@@ -345,13 +345,16 @@ static void test_regions(void **state)
 
 static void test_regions_refused(void **state)
 {
-    static const char *const bad_names[] = {"", "-a", "a.", "eu west", "a/b", "a=b", "\xc3\xa9",
-                                            "aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa"};
+    static const char *const bad_names[] = {
+        "",    "-a",  "a.",       "eu west",
+        "a/b", "a=b", "\xc3\xa9", "aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa"};
     static const struct {
         struct region_input address;
         const char *word;
-    } bad[] = {{{"a_b", "203.0.113.7"}, "twice"},      {{"c", "db.example.com"}, "no name of a host"},
-               {{"c", "0.0.0.0"}, "region \"c\""},     {{"c d", "203.0.113.7"}, "region \"c d\""},
+    } bad[] = {{{"a_b", "203.0.113.7"}, "twice"},
+               {{"c", "db.example.com"}, "no name of a host"},
+               {{"c", "0.0.0.0"}, "region \"c\""},
+               {{"c d", "203.0.113.7"}, "region \"c d\""},
                {{"c", "203.0.113.7,"}, "region \"c\""}};
     struct region_input many[REGION_ADDRESSES_MAX + 1] = {{"a-b", "203.0.113.7"}};
     struct description_input in = plain();
@@ -443,11 +446,19 @@ static void test_no_memory(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_defaults), cmocka_unit_test(test_addresses),     cmocka_unit_test(test_numbers),
-        cmocka_unit_test(test_ids),      cmocka_unit_test(test_service_names), cmocka_unit_test(test_tags),
-        cmocka_unit_test(test_meta),     cmocka_unit_test(test_ports),         cmocka_unit_test(test_checks),
-        cmocka_unit_test(test_same),     cmocka_unit_test(test_no_memory),
-        cmocka_unit_test(test_regions),  cmocka_unit_test(test_regions_refused),
+        cmocka_unit_test(test_defaults),
+        cmocka_unit_test(test_addresses),
+        cmocka_unit_test(test_numbers),
+        cmocka_unit_test(test_ids),
+        cmocka_unit_test(test_service_names),
+        cmocka_unit_test(test_tags),
+        cmocka_unit_test(test_meta),
+        cmocka_unit_test(test_ports),
+        cmocka_unit_test(test_checks),
+        cmocka_unit_test(test_same),
+        cmocka_unit_test(test_no_memory),
+        cmocka_unit_test(test_regions),
+        cmocka_unit_test(test_regions_refused),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

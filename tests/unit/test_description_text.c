@@ -28,11 +28,21 @@ static struct description *full(void)
 {
     static const char *const tags[] = {"blue", "a \\n b", "caf\xc3\xa9"};
     static const char *const checks[] = {"http://:8080/a\\b interval=5s", "ttl 15s"};
-    static const struct meta meta[] = {{"path", "/a=b c"}, {"lines", "one\ntwo\\three\n"}, {"empty", ""}, {"bytes", "\xff\x01"}};
+    static const struct meta meta[] = {
+        {"path", "/a=b c"}, {"lines", "one\ntwo\\three\n"}, {"empty", ""}, {"bytes", "\xff\x01"}};
     static const struct port_input ports[] = {{"http", "8080"}, {"stats", "9/udp"}};
     static const struct region_input addresses[] = {{"office", "2001:db8::7,203.0.113.7"}, {"us.east", "203.0.113.8"}};
-    struct description_input in = {.tags = tags, .n_tags = 3, .meta = meta, .n_meta = 4, .ports = ports, .n_ports = 2, .checks = checks,
-                                   .n_checks = 2, .region = "eu-west-1a", .region_addresses = addresses, .n_region_addresses = 2};
+    struct description_input in = {.tags = tags,
+                                   .n_tags = 3,
+                                   .meta = meta,
+                                   .n_meta = 4,
+                                   .ports = ports,
+                                   .n_ports = 2,
+                                   .checks = checks,
+                                   .n_checks = 2,
+                                   .region = "eu-west-1a",
+                                   .region_addresses = addresses,
+                                   .n_region_addresses = 2};
     return build(&in);
 }
 
@@ -88,8 +98,9 @@ static void test_read_back(void **state)
 
 static void test_refused(void **state)
 {
-    static const char *const bad[] = {"tag",        "tags blue", "meta key",    "port http", "TAG blue", "tag a\\b", "tag a\\",
-                                      "meta a=b\n\ntag c", " tag blue", "tag blue\ncheck", "region", "addr office"};
+    static const char *const bad[] = {"tag",       "tags blue",       "meta key", "port http",
+                                      "TAG blue",  "tag a\\b",        "tag a\\",  "meta a=b\n\ntag c",
+                                      " tag blue", "tag blue\ncheck", "region",   "addr office"};
     struct description_text room = {0};
     for (size_t i = 0; i < sizeof(bad) / sizeof(bad[0]); i++) {
         struct description_input in = {0};

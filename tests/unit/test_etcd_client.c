@@ -86,7 +86,8 @@ static void who_waits_in_vain_learns_why(void **state)
     struct etcd *client;
     struct answer a;
     assert_int_equal(open_one("127.0.0.1:1", NULL, &client, NULL), 0);
-    for (uint32_t ms = 300; ms < 20000; ms *= 2) { /* on a busy host the time may be over before anything else has happened */
+    /* on a busy host the time may be over before anything else has happened */
+    for (uint32_t ms = 300; ms < 20000; ms *= 2) {
         read_key(client, ms, &a);
         await(&a);
         assert_int_equal(a.code, ERR_UNAVAILABLE);

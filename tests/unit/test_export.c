@@ -104,7 +104,8 @@ static void start(uint64_t seed, const char *form, const char *where)
     for (size_t i = 0; i < WRITERS; i++) {
         struct writer *w = &rig.writers[i];
         const struct export_sink sink = {.arg = w, .tell = on_tell, .wake = on_wake};
-        const struct export_options o = {.sources = rig.sources, .n_sources = rig.n_sources, .ttl_s = TTL_S, .seed = seed};
+        const struct export_options o = {
+            .sources = rig.sources, .n_sources = rig.n_sources, .ttl_s = TTL_S, .seed = seed};
         vtimer_init(&w->turn, &rig.time, NULL, on_turn);
         w->etcd = etcd_model_connect(rig.etcd, NULL);
         assert_int_equal(export_new(&o, &sink, rig.world.registry, w->etcd, &w->export), 0);
@@ -166,8 +167,12 @@ static void on_granted(void *arg, int code, const char *why, int64_t lease, int6
 /* By somebody else; `value` NULL: deletes. */
 static void put_on(const char *key, const char *value, int64_t lease)
 {
-    const struct etcd_op op = {.type = value != NULL ? ETCD_PUT : ETCD_DELETE, .key = key, .key_len = strlen(key), .value = value,
-                               .value_len = value != NULL ? strlen(value) : 0, .lease = lease};
+    const struct etcd_op op = {.type = value != NULL ? ETCD_PUT : ETCD_DELETE,
+                               .key = key,
+                               .key_len = strlen(key),
+                               .value = value,
+                               .value_len = value != NULL ? strlen(value) : 0,
+                               .lease = lease};
     rig.other->vtable->txn(rig.other, &(struct etcd_txn){.then = &op, .n_then = 1}, 1000, on_written, NULL);
     run(5);
 }
@@ -187,8 +192,8 @@ static const char *there(void)
     for (size_t i = 0; i < s->n_keys; i++) {
         const struct etcd_change *c = &s->log[s->keys[i].last - 1];
         if (!c->is_delete)
-            at += (size_t)snprintf(out + at, sizeof(out) - at, "%s%.*s=%.*s", at > 0 ? " " : "", (int)c->kv.key_len, c->kv.key,
-                                   (int)c->kv.value_len, c->kv.value);
+            at += (size_t)snprintf(out + at, sizeof(out) - at, "%s%.*s=%.*s", at > 0 ? " " : "", (int)c->kv.key_len,
+                                   c->kv.key, (int)c->kv.value_len, c->kv.value);
     }
     return out;
 }
@@ -226,11 +231,15 @@ static const char *said(const char *form, const char *where, const char *instanc
 static void test_forms(void **state)
 {
     (void)state;
-    assert_string_equal(said("plain", "/svc", "register User_Service A-1 10.0.0.5 80"), "/svc/User_Service/rollcall-a-1=10.0.0.5:80");
-    assert_string_equal(said("plain", "/svc/", "register web a 2001:db8::5 80"), "/svc/web/rollcall-a=[2001:db8::5]:80");
-    assert_string_equal(said("plain", "/svc", "register web a 10.0.0.5,2001:db8::5 80"), "/svc/web/rollcall-a=10.0.0.5:80");
+    assert_string_equal(said("plain", "/svc", "register User_Service A-1 10.0.0.5 80"),
+                        "/svc/User_Service/rollcall-a-1=10.0.0.5:80");
+    assert_string_equal(said("plain", "/svc/", "register web a 2001:db8::5 80"),
+                        "/svc/web/rollcall-a=[2001:db8::5]:80");
+    assert_string_equal(said("plain", "/svc", "register web a 10.0.0.5,2001:db8::5 80"),
+                        "/svc/web/rollcall-a=10.0.0.5:80");
     assert_string_equal(said("plain", "/svc", "register web a 2001:db8::5 0"), "/svc/web/rollcall-a=2001:db8::5");
-    assert_string_equal(said("plain", "=api|user_service", "register User-Service a 10.0.0.5 80"), "user_service/rollcall-a=10.0.0.5:80");
+    assert_string_equal(said("plain", "=api|user_service", "register User-Service a 10.0.0.5 80"),
+                        "user_service/rollcall-a=10.0.0.5:80");
     assert_string_equal(said("plain", "=api|user_service", "register web a 10.0.0.5 80"), "");
     assert_string_equal(said("endpoints", "services", "register web a 10.0.0.5 80 meta=zone=eu"),
                         "services/web/rollcall-a={\"Op\":0,\"Addr\":\"10.0.0.5:80\",\"Metadata\":null}");
@@ -246,14 +255,16 @@ static void test_forms(void **state)
 static void test_last_priority(void **state)
 {
     (void)state;
-    assert_non_null(strstr(said("skydns", "/skydns", "register web a 10.0.0.5 80 priority=65530"), "\"priority\":65535,"));
+    assert_non_null(
+        strstr(said("skydns", "/skydns", "register web a 10.0.0.5 80 priority=65530"), "\"priority\":65535,"));
 }
 
 /* It is a label of a name in CoreDNS. */
 static void test_long_id(void **state)
 {
     (void)state;
-    const char *key = said("plain", "/svc", "register web aaaaaaaaabbbbbbbbbbccccccccccddddddddddeeeeeeeeeeffffffffffggg 10.0.0.5 80");
+    const char *key = said("plain", "/svc",
+                           "register web aaaaaaaaabbbbbbbbbbccccccccccddddddddddeeeeeeeeeeffffffffffggg 10.0.0.5 80");
     assert_int_equal(strcspn(key, "="), strlen("/svc/web/") + 63);
     assert_memory_equal(key, "/svc/web/rollcall-aaaaaaaaabbbbbbbbbbccccccccccdddddddd-", 56);
 }
@@ -265,14 +276,19 @@ static void test_nobody_imports_it(void **state)
     static const struct {
         const char *form, *where, *key;
         int rc;
-    } rows[] = {{"plain", "/svc", "/svc/web/rollcall-a", ERR_NOTFOUND},      {"plain", "=web", "web/rollcall-a", ERR_NOTFOUND},
-                {"plain", "/", "/svc/web/rollcall-a", ERR_NOTFOUND},         {"endpoints", "/svc", "/svc/web/rollcall-a", ERR_NOTFOUND},
-                {"skydns", "/s", "/s/local/service/web/rollcall-a", ERR_NOTFOUND}, {"plain", "/svc", "/svc/rollcall-web", 0},
-                {"plain", "/svc", "/svc/web/a-rollcall-a", 0},               {"plain", "/svc", "/svc/web/rollcall-a/b", 0}};
+    } rows[] = {{"plain", "/svc", "/svc/web/rollcall-a", ERR_NOTFOUND},
+                {"plain", "=web", "web/rollcall-a", ERR_NOTFOUND},
+                {"plain", "/", "/svc/web/rollcall-a", ERR_NOTFOUND},
+                {"endpoints", "/svc", "/svc/web/rollcall-a", ERR_NOTFOUND},
+                {"skydns", "/s", "/s/local/service/web/rollcall-a", ERR_NOTFOUND},
+                {"plain", "/svc", "/svc/rollcall-web", 0},
+                {"plain", "/svc", "/svc/web/a-rollcall-a", 0},
+                {"plain", "/svc", "/svc/web/rollcall-a/b", 0}};
     for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
         struct import_instance out = {.desc = NULL};
         struct err e;
-        const struct etcd_kv kv = {.key = rows[i].key, .key_len = strlen(rows[i].key), .value = "10.0.0.5:80", .value_len = 11};
+        const struct etcd_kv kv = {
+            .key = rows[i].key, .key_len = strlen(rows[i].key), .value = "10.0.0.5:80", .value_len = 11};
         add_sources(rows[i].form, rows[i].where);
         assert_int_equal(import_read(&rig.sources[0], &limits, &kv, &out, &e), rows[i].rc);
         description_unref(out.desc);
@@ -432,7 +448,8 @@ static void test_what_others_do(void **state)
     put("/svc/web/rollcall-a", NULL);
     put_on("/svc/web/rollcall-b", "10.0.0.7:1", lease); /* another registry has the same instance */
     run(130000);
-    assert_string_equal(there(), "/svc/web/mine=10.0.0.9:1 /svc/web/rollcall-a=10.0.0.1:80 /svc/web/rollcall-b=10.0.0.7:1");
+    assert_string_equal(there(),
+                        "/svc/web/mine=10.0.0.9:1 /svc/web/rollcall-a=10.0.0.1:80 /svc/web/rollcall-b=10.0.0.7:1");
     command("deregister web a");
     command("deregister web b");
     assert_string_equal(there(), "/svc/web/mine=10.0.0.9:1 /svc/web/rollcall-b=10.0.0.7:1");
@@ -476,8 +493,8 @@ static void compare(uint64_t seed, bool is_all)
         const struct instance *i = s != NULL ? registry_instance(s, line) : NULL;
         size_t at = strlen(expected);
         if (i != NULL)
-            (void)snprintf(expected + at, sizeof(expected) - at, "%s/svc/web/rollcall-%u=10.0.0.1:%u", at > 0 ? " " : "", id,
-                           i->desc->port);
+            (void)snprintf(expected + at, sizeof(expected) - at, "%s/svc/web/rollcall-%u=10.0.0.1:%u",
+                           at > 0 ? " " : "", id, i->desc->port);
         if (strstr(there(), expected + at + (at > 0)) == NULL)
             fail_msg("seed %u: no \"%s\" in \"%s\"", (unsigned)seed, expected + at, there());
     }
@@ -492,8 +509,8 @@ static void shuffle(uint64_t seed)
     struct rng r = {.state = seed};
     start(seed, "plain", "/svc");
     for (int i = 0; i < 400; i++) {
-        *etcd_model_faults(rig.etcd) = (struct etcd_faults){.delay_us = 5000, .late_permille = 100, .late_us = 8000000,
-                                                            .lost_permille = 50};
+        *etcd_model_faults(rig.etcd) =
+            (struct etcd_faults){.delay_us = 5000, .late_permille = 100, .late_us = 8000000, .lost_permille = 50};
         unsigned id = (unsigned)rng_below(&r, 10), port = 1 + (unsigned)rng_below(&r, 9);
         if (rng_chance(&r, 500))
             (void)snprintf(line, sizeof(line), "register web %u 10.0.0.1 %u", id, port);

@@ -251,7 +251,8 @@ static void an_error_without_the_question_is_an_answer(void **state)
     for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
         char name[] = {'n', (char)('0' + i), '\0'};
         u.servers[0] = u.servers[1] = (struct upstream){.delay_ms = 1, .rcode = cases[i].rcode, .is_bare = true};
-        assert_int_equal(upstreams_ask_packet(&u, name, packet, upstreams_query(name, DNS_A, 1232, packet), false, 1), 0);
+        assert_int_equal(upstreams_ask_packet(&u, name, packet, upstreams_query(name, DNS_A, 1232, packet), false, 1),
+                         0);
         upstreams_run(&u, 10);
         assert_int_equal(u.n_replies, i + 1);
         assert_int_equal(rcode(u.reply), cases[i].rcode);
@@ -380,7 +381,9 @@ static void who_is_silent_over_tcp_comes_last_there(void **state)
     upstreams_run(&u, 500);
     ask_over_tcp("three", 1);
     upstreams_run(&u, 100);
-    upstreams_expect(&u, "0 a+tcp\n0 b+tcp\n20 one NOERROR\n500 a+tcp\n904 b+tcp\n924 two NOERROR\n1000 b+tcp\n1020 three NOERROR\n");
+    upstreams_expect(
+        &u,
+        "0 a+tcp\n0 b+tcp\n20 one NOERROR\n500 a+tcp\n904 b+tcp\n924 two NOERROR\n1000 b+tcp\n1020 three NOERROR\n");
 }
 
 static void many_questions_over_tcp_wait_for_their_turn(void **state)

@@ -1,4 +1,5 @@
-/* Names of ours that other clusters have: what they are called there, who is asked, and in what order. On virtual time. */
+/* Names of ours that other clusters have: what they are called there, who is asked, and in what order. On virtual
+ * time. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stdio.h>
@@ -163,7 +164,8 @@ static void many_who_ask_are_one_question_for_each_cluster(void **state)
     for (int i = 0; i < 3; i++)
         ask("web.service.local");
     upstreams_run(&u, 100);
-    upstreams_expect(&u, "0 a\n20 b\n40 web.service.local NOERROR\n40 web.service.local NOERROR\n40 web.service.local NOERROR\n");
+    upstreams_expect(
+        &u, "0 a\n20 b\n40 web.service.local NOERROR\n40 web.service.local NOERROR\n40 web.service.local NOERROR\n");
 }
 
 /* RFC 7873 section 5.2: from the cache as well. */
@@ -270,7 +272,8 @@ static void if_nobody_has_anybody_the_answer_is_our_own(void **state)
     assert_non_null(strstr(buf_cstr(&u.log), "own"));
 }
 
-/* A firewall often lets only UDP through. Else a question a second over TCP would turn the cluster off for everybody. */
+/* A firewall often lets only UDP through. Else a question a second over TCP would turn the cluster off for
+ * everybody. */
 static void a_cluster_without_tcp_is_there_for_all_others(void **state)
 {
     uint8_t packet[DNS_UDP_MAX];
@@ -288,7 +291,8 @@ static void a_cluster_without_tcp_is_there_for_all_others(void **state)
     }
     u.servers[0].is_silent = true; /* the firewall drops it */
     for (int i = 0; i < 4; i++) {
-        upstreams_ask_packet(&u, "tcp.service.local", packet, upstreams_query("tcp.service.local", DNS_A, 1232, packet), true, 1);
+        upstreams_ask_packet(&u, "tcp.service.local", packet, upstreams_query("tcp.service.local", DNS_A, 1232, packet),
+                             true, 1);
         upstreams_run(&u, 2100);
     }
     u.servers[0].is_silent = false;
@@ -316,7 +320,8 @@ static size_t turns_answer(uint16_t type, const uint16_t *priorities, uint16_t n
     wire_write_u16(&w, type);
     wire_write_u16(&w, DNS_IN);
     for (uint8_t i = 0; i < n; i++) {
-        const char srv[] = {0, (char)priorities[i], 0, (char)i, 0, 80, 1, (char)('a' + i), 0}, a[] = {10, 0, 0, (char)i};
+        const char srv[] = {0, (char)priorities[i], 0, (char)i, 0, 80, 1, (char)('a' + i), 0},
+                   a[] = {10, 0, 0, (char)i};
         wire_write_u16(&w, 0xc00c);
         put_rr(&w, type, type == DNS_SRV ? srv : a, type == DNS_SRV ? sizeof(srv) : sizeof(a));
     }
@@ -449,7 +454,8 @@ static void what_has_no_room_is_left_out(void **state)
 
 static void pointers_that_lead_nowhere_end(void **state)
 {
-    static const char *const owners[] = {"\xc0\x1f", "\xc0\xff", "\1a\xc0\x1f", "\x80\0"}; /* itself, behind, a loop, none */
+    /* itself, behind, a loop, none */
+    static const char *const owners[] = {"\xc0\x1f", "\xc0\xff", "\1a\xc0\x1f", "\x80\0"};
     upstreams_init(&u, 1, 4);
     uint8_t packet[512];
     struct dns_name there = name_of("service.local"), here = name_of("dc2.service.local");

@@ -1,5 +1,6 @@
-/* Grace periods: what is retired is freed when, and only when, no reader can hold it; and how much may wait for a reader
- * that stands still. Readers here go on- and offline by hand, on one thread; test_publish_threads has real ones. */
+/* Grace periods: what is retired is freed when, and only when, no reader can hold it; and how much may wait for a
+ * reader that stands still. Readers here go on- and offline by hand, on one thread; test_publish_threads has real
+ * ones. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stdio.h>
@@ -88,7 +89,8 @@ static void test_every_reader_is_waited_for(void **state)
     assert_int_equal(left(), 0);
 }
 
-/* It cannot have found what was gone when it came: readers that are always busy do not add up to one that never ends. */
+/* It cannot have found what was gone when it came: readers that are always busy do not add up to one that never
+ * ends. */
 static void test_a_reader_that_came_later_is_not_waited_for(void **state)
 {
     grace_online(&grace, &readers[0]);
@@ -144,10 +146,9 @@ static void change(struct scene *s, unsigned k, bool is_there)
 static void test_a_reader_that_stands_still(void **state)
 {
     struct scene s;
-    scene_init(&s, &(struct scene_options){.policy = {.ttl_s = 5,
-                                                      .max_answers = N_PERIOD + 1,
-                                                      .answer = ANSWER_ALL,
-                                                      .order = ORDER_ROTATE}});
+    scene_init(&s,
+               &(struct scene_options){
+                   .policy = {.ttl_s = 5, .max_answers = N_PERIOD + 1, .answer = ANSWER_ALL, .order = ORDER_ROTATE}});
     scene_add(&s, "web", &(struct scene_instance){.id = "stays", .address = "10.0.1.1"});
     assert_int_equal(scene_flush(&s), 0);
     assert_int_equal(answers(&s, "web.service.local"), 1); /* what is asked for is built at each change */

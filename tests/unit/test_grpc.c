@@ -277,7 +277,7 @@ static void who_cannot_be_reached_is_closed(void **state)
     grpc_target_stop(f->target, false);
 }
 
-#define FLOOD       (8 << 20)
+#define FLOOD        (8 << 20)
 #define TURN_AT_MOST (1 << 20)
 
 /* Greets, and sends frames of a type that nobody knows, which flow control does not count. */

@@ -198,7 +198,8 @@ static void a_pick_follows_the_guard(void **state)
     policy.protect_threshold = 0; /* a reload switches it off: a goes */
     scene_policy(&scene, &policy, NULL, 0);
     scene_advance(&scene, 100);
-    assert_int_equal(publish_pick(scene.publisher, &(struct publish_wanted){.service = "web"}, &pick, &e), ERR_NOTFOUND);
+    assert_int_equal(publish_pick(scene.publisher, &(struct publish_wanted){.service = "web"}, &pick, &e),
+                     ERR_NOTFOUND);
 }
 
 int main(void)

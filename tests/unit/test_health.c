@@ -485,8 +485,8 @@ static void no_memory_at_the_beginning(void **state)
     assert_int_equal(heap_live(), before);
 }
 
-/* 10,000 checks at 10 s for a minute, each probe 20 ms long, 256 at a time: nobody is late, nobody is forgotten, and what
- * runs at a time is bounded. */
+/* 10,000 checks at 10 s for a minute, each probe 20 ms long, 256 at a time: nobody is late, nobody is forgotten, and
+ * what runs at a time is bounded. */
 static void ten_thousand_checks(void **state)
 {
     start(256);

@@ -49,7 +49,9 @@ static int setup(void **state)
     now = (struct core_time){.mono_ms = 5000, .wall_us = 1700000000000000};
     writes = 0;
     assert_int_equal(kept_init(&kept), 0);
-    assert_int_equal(registry_new(&(struct registry_options){.max_instances = 1}, &(struct service_policy){.ttl_s = 5}, 1, 7, 0, &registry), 0);
+    assert_int_equal(registry_new(&(struct registry_options){.max_instances = 1}, &(struct service_policy){.ttl_s = 5},
+                                  1, 7, 0, &registry),
+                     0);
     begin();
     return 0;
 }
@@ -169,8 +171,9 @@ static void a_node_that_runs_takes_nothing_over(void **state)
 
 static void what_cannot_be_read_is_left_out(void **state)
 {
-    static const char text[] = "0 2 8 1 0 1 1 web a\tx\n0 2 9 1 0 1 1 we/b a\tx\n\n77 2 9 1 0 1 1 web a\tx\nx\n0 2 10 1 0 1 1 - \tx\n"
-                               "0 2 11 1 0 1 1 web \tx\n0 2 12 1 0 1 1 web a";
+    static const char text[] =
+        "0 2 8 1 0 1 1 web a\tx\n0 2 9 1 0 1 1 we/b a\tx\n\n77 2 9 1 0 1 1 web a\tx\nx\n0 2 10 1 0 1 1 - \tx\n"
+        "0 2 11 1 0 1 1 web \tx\n0 2 12 1 0 1 1 web a";
     history_kept(&history, "history/x", text, strlen(text));
     history_kept(&history, "history/1x", text, strlen(text));
     history_kept(&history, "other", text, strlen(text));

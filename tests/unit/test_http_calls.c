@@ -54,7 +54,8 @@ static void ids_round_trip(void **state)
         char body[300], text[HTTP_ID_MAX];
         uint16_t check;
         http_world_init(&w, NULL);
-        snprintf(body, sizeof(body), "{\"Name\":\"web\",\"ID\":\"%s\",\"Address\":\"10.0.0.5\",\"Port\":80,\"Check\":{\"TTL\":\"9s\"}}",
+        snprintf(body, sizeof(body),
+                 "{\"Name\":\"web\",\"ID\":\"%s\",\"Address\":\"10.0.0.5\",\"Port\":80,\"Check\":{\"TTL\":\"9s\"}}",
                  rows[i].service_id);
         assert_int_equal(http_ask(&w, REGISTER, body), 200);
         struct instance *one = only(&w, "web");
@@ -90,9 +91,10 @@ static void a_node_with_very_many_services_goes_quickly(void **state)
     size_t n = sizeof(many) / sizeof(many[0]);
     struct http_world w;
     http_world_init(&w, NULL);
-    assert_int_equal(http_ask(&w, "PUT /v1/catalog/register",
-                              "{\"Node\":\"ext\",\"Address\":\"10.0.0.9\",\"Service\":{\"Service\":\"db\",\"Port\":1}}"),
-                     200);
+    assert_int_equal(
+        http_ask(&w, "PUT /v1/catalog/register",
+                 "{\"Node\":\"ext\",\"Address\":\"10.0.0.9\",\"Service\":{\"Service\":\"db\",\"Port\":1}}"),
+        200);
     struct instance *first = only(&w, "db");
     clock_t began = clock(); /* CPU time: others may have the machine */
     for (size_t i = 0; i < n; i++) {
@@ -113,13 +115,16 @@ static void checks_come_and_go_and_keep_their_names(void **state)
 {
     struct http_world w;
     http_world_init(&w, NULL);
-    assert_int_equal(http_ask(&w, REGISTER,
-                              "{\"Name\":\"web\",\"ID\":\"w\",\"Address\":\"10.0.0.5\",\"Port\":80,\"Checks\":[{\"TTL\":\"9s\"},{\"TTL\":\"9s\"},"
-                              "{\"CheckID\":\"mine\",\"Name\":\"My check\",\"TCP\":\"10.0.0.5:80\",\"Interval\":\"10s\"}]}"),
-                     200);
-    assert_int_equal(http_ask(&w, "PUT /v1/agent/check/register",
-                              "{\"Name\":\"third\",\"ServiceID\":\"w\",\"HTTP\":\"http://10.0.0.5/\",\"Interval\":\"1m30s\"}"),
-                     200);
+    assert_int_equal(
+        http_ask(&w, REGISTER,
+                 "{\"Name\":\"web\",\"ID\":\"w\",\"Address\":\"10.0.0.5\",\"Port\":80,\"Checks\":[{\"TTL\":\"9s\"},{"
+                 "\"TTL\":\"9s\"},"
+                 "{\"CheckID\":\"mine\",\"Name\":\"My check\",\"TCP\":\"10.0.0.5:80\",\"Interval\":\"10s\"}]}"),
+        200);
+    assert_int_equal(
+        http_ask(&w, "PUT /v1/agent/check/register",
+                 "{\"Name\":\"third\",\"ServiceID\":\"w\",\"HTTP\":\"http://10.0.0.5/\",\"Interval\":\"1m30s\"}"),
+        200);
     assert_int_equal(http_ask(&w, "GET /v1/health/checks/web", ""), 200);
     has(&w, "\"CheckID\":\"service:w:1\"");
     has(&w, "\"CheckID\":\"mine\",\"Name\":\"My check\"");
@@ -137,13 +142,17 @@ static void a_region_is_consuls_locality(void **state)
 {
     struct http_world w;
     http_world_init(&w, NULL);
-    assert_int_equal(http_ask(&w, REGISTER, "{\"Name\":\"web\",\"ID\":\"w\",\"Port\":80,\"Locality\":{\"Region\":\"EU\",\"Zone\":\"EU-1\"}}"),
-                     200);
-    assert_int_equal(http_ask(&w, "PUT /v1/agent/check/register", "{\"Name\":\"c\",\"ServiceID\":\"w\",\"TTL\":\"9s\"}"), 200);
+    assert_int_equal(
+        http_ask(&w, REGISTER,
+                 "{\"Name\":\"web\",\"ID\":\"w\",\"Port\":80,\"Locality\":{\"Region\":\"EU\",\"Zone\":\"EU-1\"}}"),
+        200);
+    assert_int_equal(
+        http_ask(&w, "PUT /v1/agent/check/register", "{\"Name\":\"c\",\"ServiceID\":\"w\",\"TTL\":\"9s\"}"), 200);
     assert_string_equal(description_regions(only(&w, "web")->desc)->name, "eu"); /* as before there was a check */
     assert_int_equal(http_ask(&w, "GET /v1/agent/service/w", ""), 200);
     has(&w, "\"Locality\":{\"Region\":\"eu\"}");
-    assert_int_equal(http_ask(&w, REGISTER, "{\"Name\":\"web\",\"ID\":\"w\",\"Port\":80,\"Locality\":{\"Region\":\"\"}}"), 200);
+    assert_int_equal(
+        http_ask(&w, REGISTER, "{\"Name\":\"web\",\"ID\":\"w\",\"Port\":80,\"Locality\":{\"Region\":\"\"}}"), 200);
     assert_null(description_regions(only(&w, "web")->desc)->name);
     assert_int_equal(http_ask(&w, REGISTER, "{\"Name\":\"web\",\"ID\":\"w\",\"Port\":80,\"Locality\":\"EU\"}"), 400);
     has(&w, "locality: an object is expected");
@@ -196,9 +205,11 @@ static void many_checks_are_refused_at_once(void **state)
 /* As another protocol or a file may write it. */
 static void metadata_name_checks_that_are_not_there(void **state)
 {
-    static const struct meta meta[] = {{"consul-check-0", "none"}, {"consul-check-1", "one"}, {"consul-check-2", "two"}};
+    static const struct meta meta[] = {
+        {"consul-check-0", "none"}, {"consul-check-1", "one"}, {"consul-check-2", "two"}};
     static const char *const checks[] = {"ttl 9s"};
-    struct description_input in = {.address = "10.0.0.5", .port = "80", .meta = meta, .n_meta = 3, .checks = checks, .n_checks = 1};
+    struct description_input in = {
+        .address = "10.0.0.5", .port = "80", .meta = meta, .n_meta = 3, .checks = checks, .n_checks = 1};
     struct http_world w;
     struct event ev = {.type = EVENT_REGISTER, .service = "web"};
     struct err e;
@@ -218,10 +229,11 @@ static void silence_and_removal_are_consuls(void **state)
 {
     struct http_world w;
     http_world_init(&w, NULL);
-    assert_int_equal(http_ask(&w, REGISTER,
-                              "{\"Name\":\"web\",\"ID\":\"w\",\"Port\":80,\"Check\":{\"TTL\":\"10s\",\"Status\":\"passing\","
-                              "\"DeregisterCriticalServiceAfter\":\"1m\"}}"),
-                     200);
+    assert_int_equal(
+        http_ask(&w, REGISTER,
+                 "{\"Name\":\"web\",\"ID\":\"w\",\"Port\":80,\"Check\":{\"TTL\":\"10s\",\"Status\":\"passing\","
+                 "\"DeregisterCriticalServiceAfter\":\"1m\"}}"),
+        200);
     assert_int_equal(only(&w, "web")->state, STATE_PASSING);
     http_advance(&w, 9000);
     assert_int_equal(http_ask(&w, "PUT /v1/agent/check/warn/service:w?note=slow", ""), 200);
@@ -247,7 +259,8 @@ static void a_query_waits_for_its_time_and_no_longer(void **state)
     assert_int_equal(http_ask(&w, line, ""), 200);
     assert_in_range(w.time.now_ms - begin_ms, 16000, 17000); /* up to a sixteenth longer */
     begin_ms = w.time.now_ms;
-    assert_int_equal(http_ask(&w, "GET /v1/health/service/web?index=999999&wait=10s", ""), 200); /* of a future: not waited for */
+    /* of a future: not waited for */
+    assert_int_equal(http_ask(&w, "GET /v1/health/service/web?index=999999&wait=10s", ""), 200);
     assert_int_equal(http_ask(&w, "GET /v1/health/service/web?index=1&wait=10s", ""), 200);
     assert_int_equal(w.time.now_ms, begin_ms);
     assert_int_equal(http_ask(&w, "GET /v1/health/service/web?index=x", ""), 400);
@@ -260,15 +273,20 @@ static void tokens_hide_what_they_may_not_read(void **state)
     http_world_init(&w, "root 12345678 write=*\nall - read=web\n");
     assert_int_equal(http_ask_as(&w, "12345678", REGISTER, "{\"Name\":\"web\",\"ID\":\"a\",\"Port\":80}"), 200);
     assert_int_equal(http_ask_as(&w, "12345678", REGISTER, "{\"Name\":\"db\",\"ID\":\"b\",\"Port\":80}"), 200);
-    static const char *const lists[] = {"GET /v1/agent/services", "GET /v1/agent/checks", "GET /v1/catalog/services",
-                                        "GET /v1/health/state/any", "GET /v1/catalog/node/n1", "GET /v1/health/node/n1"};
+    static const char *const lists[] = {"GET /v1/agent/services",   "GET /v1/agent/checks",
+                                        "GET /v1/catalog/services", "GET /v1/health/state/any",
+                                        "GET /v1/catalog/node/n1",  "GET /v1/health/node/n1"};
     for (size_t i = 0; i < sizeof(lists) / sizeof(lists[0]); i++) {
         assert_int_equal(http_ask(&w, lists[i], ""), 200);
         lacks(&w, "db");
     }
-    static const char *const secrets[] = {"GET /v1/agent/service/b", "GET /v1/health/service/db", "GET /v1/catalog/service/db",
-                                          "GET /v1/health/checks/db", "GET /v1/agent/health/service/id/b",
-                                          "GET /v1/agent/health/service/name/db", "PUT /v1/agent/service/deregister/b",
+    static const char *const secrets[] = {"GET /v1/agent/service/b",
+                                          "GET /v1/health/service/db",
+                                          "GET /v1/catalog/service/db",
+                                          "GET /v1/health/checks/db",
+                                          "GET /v1/agent/health/service/id/b",
+                                          "GET /v1/agent/health/service/name/db",
+                                          "PUT /v1/agent/service/deregister/b",
                                           "PUT /v1/agent/service/maintenance/b?enable=true"};
     for (size_t i = 0; i < sizeof(secrets) / sizeof(secrets[0]); i++)
         assert_int_equal(http_ask(&w, secrets[i], ""), 403);
@@ -310,7 +328,9 @@ static void an_id_cannot_be_taken_from_a_service_of_others(void **state)
                       api[] = "{\"Name\":\"api\",\"ID\":\"x\",\"Port\":80,\"Check\":{\"TTL\":\"9s\"}}";
     assert_int_equal(http_ask_as(&w, "12345678", REGISTER, db), 200);
     assert_int_equal(http_ask_as(&w, "87654321", REGISTER, api), 403);
-    assert_int_equal(http_ask_as(&w, "87654321", REGISTER, "{\"Name\":\"api\",\"Check\":{\"TTL\":\"9s\",\"CheckID\":\"service:x\"}}"), 403);
+    assert_int_equal(http_ask_as(&w, "87654321", REGISTER,
+                                 "{\"Name\":\"api\",\"Check\":{\"TTL\":\"9s\",\"CheckID\":\"service:x\"}}"),
+                     403);
     assert_null(registry_service(w.registry, "api"));
     assert_int_equal(http_ask_as(&w, "12345678", "PUT /v1/agent/check/pass/service:x", ""), 200);
     assert_int_equal(only(&w, "db")->state, STATE_PASSING);
@@ -344,7 +364,8 @@ static void envoy_gets_very_many_priorities_quickly(void **state)
     assert_int_equal(http_ask(&w, "POST /v3/discovery:endpoints", "{\"resource_names\":[\"web\"]}"), 200);
     assert_true(clock() - began < CLOCKS_PER_SEC); /* some 20 ms where it was written: quadratic would show */
     has(&w, "\"port_value\":1}");
-    has(&w, "{\"priority\":1,\"lb_endpoints\":[{\"endpoint\":{\"address\":{\"socket_address\":{\"address\":\"10.0.0.5\",\"port_value\":2}");
+    has(&w, "{\"priority\":1,\"lb_endpoints\":[{\"endpoint\":{\"address\":{\"socket_address\":{\"address\":\"10.0.0."
+            "5\",\"port_value\":2}");
     http_world_fini(&w);
 }
 
@@ -365,7 +386,8 @@ static void a_reply_is_shared_until_something_changes(void **state)
 {
     struct http_world w;
     http_world_init(&w, NULL);
-    assert_int_equal(http_ask(&w, REGISTER, "{\"Name\":\"web\",\"ID\":\"w\",\"Port\":80,\"Check\":{\"TTL\":\"10s\"}}"), 200);
+    assert_int_equal(http_ask(&w, REGISTER, "{\"Name\":\"web\",\"ID\":\"w\",\"Port\":80,\"Check\":{\"TTL\":\"10s\"}}"),
+                     200);
     assert_int_equal(http_ask(&w, "PUT /v1/agent/check/pass/service:w?note=one", ""), 200);
     assert_int_equal(http_ask(&w, "GET /v1/health/service/web", ""), 200);
     const struct http_reply *first = w.reply;
@@ -383,7 +405,8 @@ static void a_reply_is_shared_until_something_changes(void **state)
 static void no_memory(void **state)
 {
     static const char *const requests[][2] = {
-        {REGISTER, "{\"Name\":\"web\",\"ID\":\"a:b\",\"Port\":80,\"Tags\":[\"t\"],\"Meta\":{\"k\":\"v\"},\"Check\":{\"TTL\":\"9s\","
+        {REGISTER, "{\"Name\":\"web\",\"ID\":\"a:b\",\"Port\":80,\"Tags\":[\"t\"],\"Meta\":{\"k\":\"v\"},\"Check\":{"
+                   "\"TTL\":\"9s\","
                    "\"Status\":\"passing\"}}"},
         {"GET /v1/health/service/web?filter=Service.Port==80", ""},
         {"GET /v1/agent/services", ""},

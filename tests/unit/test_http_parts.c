@@ -80,7 +80,8 @@ static void bad_targets(void **state)
 
 static void a_token_has_the_rights_of_its_line(void **state)
 {
-    static const char text[] = "# comment\n\nadmin 3f0e7a6c write=*\r\n  ci\t12345678 read=* write=web,API_*  # more\nall - read=web";
+    static const char text[] =
+        "# comment\n\nadmin 3f0e7a6c write=*\r\n  ci\t12345678 read=* write=web,API_*  # more\nall - read=web";
     struct http_tokens *t;
     struct err e;
     assert_int_equal(http_tokens_parse(text, strlen(text), "f", &t, &e), 0);
@@ -138,31 +139,41 @@ static bool fits(const char *filter, const char *element)
 
 static void filters_decide(void **state)
 {
-    static const char element[] = "{\"Service\":{\"Name\":\"web\",\"Port\":80,\"Tags\":[\"v1\",\"a b\"],\"Meta\":{\"x.y\":\"1\"}},"
-                                  "\"Output\":\"\",\"Is\":true}";
-    static const char *const yes[] = {
-        "", "Service.Name == web", "Service.Name==\"web\"", "Service.Port == 80", "\"v1\" in Service.Tags",
-        "v1 in Service.Tags", "Service.Tags contains `a b`", "Service.Meta[\"x.y\"] == 1", "Output is empty",
-        "Service.Tags is not empty", "Service.Name != api and Is == true", "not Service.Name == api",
-        "Service.Name == api or (Service.Port == 80 and v2 not in Service.Tags)", "\"x.y\" in Service.Meta",
-        "Service.Name contains \"we\"", "Nothing is empty", "Service.Tags not contains v9"};
-    static const char *const no[] = {"Service.Name == we", "v2 in Service.Tags", "Service.Name == web and Service.Port == 81",
-                                     "not (Service.Name == web)", "Output is not empty", "Nothing == web"};
-    static const char *const wrong[] = {"a", "a ==", "(a == b", "a == b c", "a == b and", "\"x\" == a", "a matches b", "a is full",
-                                        "\"a", "not", "a = b"};
+    static const char element[] =
+        "{\"Service\":{\"Name\":\"web\",\"Port\":80,\"Tags\":[\"v1\",\"a b\"],\"Meta\":{\"x.y\":\"1\"}},"
+        "\"Output\":\"\",\"Is\":true}";
+    static const char *const yes[] = {"",
+                                      "Service.Name == web",
+                                      "Service.Name==\"web\"",
+                                      "Service.Port == 80",
+                                      "\"v1\" in Service.Tags",
+                                      "v1 in Service.Tags",
+                                      "Service.Tags contains `a b`",
+                                      "Service.Meta[\"x.y\"] == 1",
+                                      "Output is empty",
+                                      "Service.Tags is not empty",
+                                      "Service.Name != api and Is == true",
+                                      "not Service.Name == api",
+                                      "Service.Name == api or (Service.Port == 80 and v2 not in Service.Tags)",
+                                      "\"x.y\" in Service.Meta",
+                                      "Service.Name contains \"we\"",
+                                      "Nothing is empty",
+                                      "Service.Tags not contains v9"};
+    static const char *const no[] = {
+        "Service.Name == we",        "v2 in Service.Tags",  "Service.Name == web and Service.Port == 81",
+        "not (Service.Name == web)", "Output is not empty", "Nothing == web"};
+    static const char *const wrong[] = {"a",           "a ==",      "(a == b", "a == b c", "a == b and", "\"x\" == a",
+                                        "a matches b", "a is full", "\"a",     "not",      "a = b"};
     struct err e;
-    for (size_t i = 0; i < COUNT(yes); i++) {
+    for (size_t i = 0; i < COUNT(yes); i++)
         if (http_filter_check(yes[i], &e) != 0 || !fits(yes[i], element))
             fail_msg("%s", yes[i]);
-    }
-    for (size_t i = 0; i < COUNT(no); i++) {
+    for (size_t i = 0; i < COUNT(no); i++)
         if (http_filter_check(no[i], &e) != 0 || fits(no[i], element))
             fail_msg("%s", no[i]);
-    }
-    for (size_t i = 0; i < COUNT(wrong); i++) {
+    for (size_t i = 0; i < COUNT(wrong); i++)
         if (http_filter_check(wrong[i], &e) != ERR_BADARG)
             fail_msg("%s", wrong[i]);
-    }
 }
 
 static void deep_and_long_filters_are_refused(void **state)
@@ -183,9 +194,10 @@ static void deep_and_long_filters_are_refused(void **state)
 
 static void json_compact_and_pretty(void **state)
 {
-    static const char *const want[] = {"{\"a\":[1,\"x\\\"\"],\"b\":{},\"k\\n\":null,\"c\":true}",
-                                       "{\n    \"a\": [\n        1,\n        \"x\\\"\"\n    ],\n    \"b\": {},\n    \"k\\n\": "
-                                       "null,\n    \"c\": true\n}"};
+    static const char *const want[] = {
+        "{\"a\":[1,\"x\\\"\"],\"b\":{},\"k\\n\":null,\"c\":true}",
+        "{\n    \"a\": [\n        1,\n        \"x\\\"\"\n    ],\n    \"b\": {},\n    \"k\\n\": "
+        "null,\n    \"c\": true\n}"};
     for (int is_pretty = 0; is_pretty < 2; is_pretty++) {
         struct buf out;
         buf_init(&out, 0);
@@ -212,8 +224,8 @@ static void a_change_wakes_its_own(void **state)
     struct http_waiters w;
     struct http_waiter web, api, catalog, all;
     struct http_waiter *const each[] = {&web, &api, &catalog, &all};
-    const struct http_wait waits[] = {{TOPIC_SERVICE, "web", 5000}, {TOPIC_SERVICE, "api", 2000}, {TOPIC_CATALOG, "", 9000},
-                                      {TOPIC_ALL, "", 9000}};
+    const struct http_wait waits[] = {
+        {TOPIC_SERVICE, "web", 5000}, {TOPIC_SERVICE, "api", 2000}, {TOPIC_CATALOG, "", 9000}, {TOPIC_ALL, "", 9000}};
     assert_int_equal(http_waiters_init(&w, 1, 1000), 0);
     for (size_t i = 0; i < COUNT(each); i++) {
         http_waiter_init(each[i]);

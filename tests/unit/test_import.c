@@ -52,12 +52,13 @@ static const char *said(const char *form, const char *where, const char *key, co
         return out;
     }
     char address[ADDRESS_TEXT_MAX];
-    int at = snprintf(out, sizeof(out), "%s/%s %s %d w%d p%d", i.service, i.desc->id, description_address(i.desc, address),
-                      i.desc->port, i.desc->weight, i.desc->priority);
+    int at = snprintf(out, sizeof(out), "%s/%s %s %d w%d p%d", i.service, i.desc->id,
+                      description_address(i.desc, address), i.desc->port, i.desc->weight, i.desc->priority);
     for (size_t k = 0; k < i.desc->n_tags; k++)
         at += snprintf(out + at, sizeof(out) - (size_t)at, " #%s", i.desc->more->tags[k]);
     for (size_t k = 0; k < i.desc->n_meta; k++)
-        at += snprintf(out + at, sizeof(out) - (size_t)at, " %s=%s", i.desc->more->meta[k].key, i.desc->more->meta[k].value);
+        at += snprintf(out + at, sizeof(out) - (size_t)at, " %s=%s", i.desc->more->meta[k].key,
+                       i.desc->more->meta[k].value);
     description_unref(i.desc);
     return out;
 }
@@ -67,13 +68,17 @@ static void test_plain_keys(void **state)
     (void)state;
     assert_string_equal(said("plain", "/svc", "/svc/web", "10.0.0.5:8080"), "web/10-0-0-5-8080 10.0.0.5 8080 w1 p0");
     assert_string_equal(said("plain", "/svc/", "/svc/web/a", "10.0.0.5:8080\n"), "web/a 10.0.0.5 8080 w1 p0");
-    assert_string_equal(said("plain", "/svc", "/svc/web/10.0.0.5:8080", "10.0.0.5:8080"), "web/10-0-0-5-8080 10.0.0.5 8080 w1 p0");
+    assert_string_equal(said("plain", "/svc", "/svc/web/10.0.0.5:8080", "10.0.0.5:8080"),
+                        "web/10-0-0-5-8080 10.0.0.5 8080 w1 p0");
     assert_string_equal(said("plain", "/svc", "/svc/web/a/b", "[2001:db8::5]:80"), "web/a-b 2001:db8::5 80 w1 p0");
-    assert_string_equal(said("plain", "/svc", "/svc/web/-", "2001:db8::5"), "web/2001-db8-0-0-0-0-0-5-0 2001:db8::5 0 w1 p0");
+    assert_string_equal(said("plain", "/svc", "/svc/web/-", "2001:db8::5"),
+                        "web/2001-db8-0-0-0-0-0-5-0 2001:db8::5 0 w1 p0");
     assert_string_equal(said("plain", "/svc", "/svc/web/a", ""), "host:port is expected, as 10.0.0.5:8080");
     assert_string_equal(said("plain", "/svc", "/svc/we b/a", "10.0.0.5:8080"),
-                        "service \"we b\": a name is 1 to 62 letters, digits, '-' and '_', beginning and ending with a letter or digit");
-    assert_string_equal(said("plain", "/svc", "/svc/web/a", "10.0.0.5:x"), "port \"x\": a number from 0 to 65535 is expected");
+                        "service \"we b\": a name is 1 to 62 letters, digits, '-' and '_', beginning and ending with a "
+                        "letter or digit");
+    assert_string_equal(said("plain", "/svc", "/svc/web/a", "10.0.0.5:x"),
+                        "port \"x\": a number from 0 to 65535 is expected");
 }
 
 /* Nobody asked for them, but what stands between may send anything. */
@@ -99,18 +104,22 @@ static void test_skydns_keys(void **state)
 {
     (void)state;
     const char *key = "/skydns/local/service/web/eu/x1";
-    assert_string_equal(said("skydns", "/skydns", key, "{\"host\":\"10.0.0.5\",\"port\":8080,\"priority\":5,\"weight\":50,\"ttl\":9}"),
-                        "web/eu-x1 10.0.0.5 8080 w50 p5 #eu");
-    assert_string_equal(said("skydns", "/skydns/", "/skydns/local/service/web", "{\"host\":\"10.0.0.5\",\"text\":\"hi\"}"),
-                        "web/10-0-0-5-0 10.0.0.5 0 w1 p0 text=hi");
-    assert_string_equal(said("skydns", "/skydns", key, "{\"text\":\"heritage=external-dns\"}"), "nobody: it has no host");
+    assert_string_equal(
+        said("skydns", "/skydns", key, "{\"host\":\"10.0.0.5\",\"port\":8080,\"priority\":5,\"weight\":50,\"ttl\":9}"),
+        "web/eu-x1 10.0.0.5 8080 w50 p5 #eu");
+    assert_string_equal(
+        said("skydns", "/skydns/", "/skydns/local/service/web", "{\"host\":\"10.0.0.5\",\"text\":\"hi\"}"),
+        "web/10-0-0-5-0 10.0.0.5 0 w1 p0 text=hi");
+    assert_string_equal(said("skydns", "/skydns", key, "{\"text\":\"heritage=external-dns\"}"),
+                        "nobody: it has no host");
     assert_string_equal(said("skydns", "/skydns", key, "10.0.0.5"), "\"10.0.0.5\": a JSON object is expected");
     assert_string_equal(said("skydns", "/skydns", key, "{\"host\":\"10.0.0.5\",\"port\":\"http\"}"),
                         "port \"http\": a number from 0 to 65535 is expected");
     assert_string_equal(said("skydns", "/skydns", key, "{\"host\":\"10.0.0.5\",\"port\":80.5}"),
                         "port \"80.5\": a number from 0 to 65535 is expected");
     assert_string_equal(said("skydns", "/skydns", key, "{\"host\":{\"ip\":\"10.0.0.5\"}}"),
-                        "address \"{\"ip\": \"10.0.0.5\"}\": an IPv4 address, an IPv6 address, both as v4,v6, or the name of a host is expected");
+                        "address \"{\"ip\": \"10.0.0.5\"}\": an IPv4 address, an IPv6 address, both as v4,v6, or the "
+                        "name of a host is expected");
 }
 
 static void test_endpoints(void **state)
@@ -119,9 +128,11 @@ static void test_endpoints(void **state)
     const char *key = "/services/web/10.0.0.5:8080";
     assert_string_equal(said("endpoints", "/services", key, "{\"Op\":0,\"Addr\":\"10.0.0.5:8080\",\"Metadata\":null}"),
                         "web/10-0-0-5-8080 10.0.0.5 8080 w1 p0");
-    assert_string_equal(said("endpoints", "/services", key, "{\"Addr\":\"10.0.0.5:8080\",\"Metadata\":{\"zone\":\"eu\",\"n\":7,\"x\":[]}}"),
+    assert_string_equal(said("endpoints", "/services", key,
+                             "{\"Addr\":\"10.0.0.5:8080\",\"Metadata\":{\"zone\":\"eu\",\"n\":7,\"x\":[]}}"),
                         "web/10-0-0-5-8080 10.0.0.5 8080 w1 p0 zone=eu n=7");
-    assert_string_equal(said("endpoints", "/services", key, "{}"), "\"Addr\" is expected, as {\"Addr\": \"10.0.0.5:8080\"}");
+    assert_string_equal(said("endpoints", "/services", key, "{}"),
+                        "\"Addr\" is expected, as {\"Addr\": \"10.0.0.5:8080\"}");
 }
 
 /* ── what becomes of it ── */
@@ -142,8 +153,8 @@ static void add(const char *what, const struct import_instance *i)
 {
     char address[ADDRESS_TEXT_MAX];
     size_t at = strlen(rig.story);
-    (void)snprintf(rig.story + at, sizeof(rig.story) - at, "%s%s%s/%s%s%s", at > 0 ? ", " : "", what, i->service, i->desc->id,
-                   what[0] == '+' ? "=" : "", what[0] == '+' ? description_address(i->desc, address) : "");
+    (void)snprintf(rig.story + at, sizeof(rig.story) - at, "%s%s%s/%s%s%s", at > 0 ? ", " : "", what, i->service,
+                   i->desc->id, what[0] == '+' ? "=" : "", what[0] == '+' ? description_address(i->desc, address) : "");
 }
 
 static int on_place(void *arg, const struct import_instance *i, const char *key, struct err *e)
@@ -203,7 +214,10 @@ static void on_written(void *arg, int code, const char *why, const struct etcd_t
 /* `value` NULL: deletes. */
 static void put(const char *key, const char *value)
 {
-    const struct etcd_op op = {.type = value != NULL ? ETCD_PUT : ETCD_DELETE, .key = key, .key_len = strlen(key), .value = value,
+    const struct etcd_op op = {.type = value != NULL ? ETCD_PUT : ETCD_DELETE,
+                               .key = key,
+                               .key_len = strlen(key),
+                               .value = value,
                                .value_len = value != NULL ? strlen(value) : 0};
     const struct etcd_txn txn = {.then = &op, .n_then = 1};
     rig.writer->vtable->txn(rig.writer, &txn, 1000, on_written, NULL);
@@ -286,7 +300,8 @@ static void test_bad_value_is_told_once(void **state)
     put("/svc/web/a", "10.0.0.2:y"); /* as with a time in it */
     assert_story("");
     put("/svc/web/a", "10.0.0:80");
-    assert_story("/svc/web/a: address \"10.0.0\": an IPv4 address, an IPv6 address, both as v4,v6, or the name of a host is expected");
+    assert_story("/svc/web/a: address \"10.0.0\": an IPv4 address, an IPv6 address, both as v4,v6, or the name of a "
+                 "host is expected");
     put("/svc/web/a", "10.0.0.1:80");
     assert_story("+web/a=10.0.0.1");
     put("/svc/web/a", "10.0.0.2:y");
@@ -299,7 +314,8 @@ static void test_second_key_of_an_instance_waits(void **state)
     start("plain", "/svc");
     put("/svc/web/a-1", "10.0.0.1:80");
     put("/svc/WEB/A_1", "10.0.0.2:80");
-    assert_story("+web/a-1=10.0.0.1, /svc/WEB/A_1: instance \"A-1\" of service \"WEB\" is what the key /svc/web/a-1 says");
+    assert_story(
+        "+web/a-1=10.0.0.1, /svc/WEB/A_1: instance \"A-1\" of service \"WEB\" is what the key /svc/web/a-1 says");
     put("/svc/web/a-1", NULL);
     run(2000);
     assert_story("-web/a-1, +WEB/A-1=10.0.0.2");

@@ -140,10 +140,8 @@ int main(void)
 {
 #define ROW(f) cmocka_unit_test_setup_teardown(f, begin, end)
     const struct CMUnitTest tests[] = {
-        ROW(so_many_a_second_after_as_many_at_once),
-        ROW(neighbours_share_and_others_do_not),
-        ROW(who_is_limited_stays_so_among_millions),
-        ROW(the_log_hears_of_the_beginning_and_of_the_end),
+        ROW(so_many_a_second_after_as_many_at_once), ROW(neighbours_share_and_others_do_not),
+        ROW(who_is_limited_stays_so_among_millions), ROW(the_log_hears_of_the_beginning_and_of_the_end),
         ROW(the_log_hears_of_so_many_at_a_time),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

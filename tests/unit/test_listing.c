@@ -131,7 +131,7 @@ static void services_come_and_go_meanwhile(void **state)
     say("DEREGISTER x03 a\n"); /* written */
     say("DEREGISTER x11 a\n"); /* the next one */
     say("DEREGISTER x30 a\n");
-    say("DEREGISTER x39 a\n"); /* the last of all */
+    say("DEREGISTER x39 a\n");              /* the last of all */
     say("REGISTER x30 10.0.0.1 80 ID a\n"); /* a newcomer now */
     finish("*40\r\n", "$4\r\nname\r\n", 2);
     for (unsigned i = 0; i < N; i++)
@@ -201,7 +201,8 @@ static void a_walk_over_all_meets_once_who_stays(void **state)
                 continue;
             unsigned i = rng_below(&rng, N);
             char line[64];
-            snprintf(line, sizeof(line), is_there[i] ? "DEREGISTER s%u %u\n" : "REGISTER s%u 10.0.0.1 80 ID %u\n", i / 2, i);
+            snprintf(line, sizeof(line), is_there[i] ? "DEREGISTER s%u %u\n" : "REGISTER s%u 10.0.0.1 80 ID %u\n",
+                     i / 2, i);
             say(line);
             is_there[i] = !is_there[i];
             has_moved[i] = true;

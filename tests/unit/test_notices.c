@@ -33,9 +33,11 @@ static const char *news(void)
     static char out[4096];
     int at = 0;
     out[0] = '\0';
-    for (const struct notice *x = notices_after(w.nodes[0].notices, seen); x != NULL; x = notices_after(w.nodes[0].notices, seen)) {
-        at += snprintf(out + at, sizeof(out) - (size_t)at, "%s%s %s/%s (%u/%u)", at > 0 ? ", " : "", notice_kind_name(x->kind),
-                       x->service != NULL ? x->service : "", x->subject != NULL ? x->subject : "", x->n_served, x->n_registered);
+    for (const struct notice *x = notices_after(w.nodes[0].notices, seen); x != NULL;
+         x = notices_after(w.nodes[0].notices, seen)) {
+        at += snprintf(out + at, sizeof(out) - (size_t)at, "%s%s %s/%s (%u/%u)", at > 0 ? ", " : "",
+                       notice_kind_name(x->kind), x->service != NULL ? x->service : "",
+                       x->subject != NULL ? x->subject : "", x->n_served, x->n_registered);
         assert_true(x->number > seen);
         seen = x->number;
     }
@@ -175,7 +177,8 @@ static void problems_are_bounded(void **state)
     assert_non_null(problems_find(ps, NULL, "new"));
 }
 
-/* Each allocation fails, at each change of a short life. What remains is compared with the registry, and right again. */
+/* Each allocation fails, at each change of a short life. What remains is compared with the registry, and right
+ * again. */
 static void without_memory(void **state)
 {
     struct problems *ps = notices_problems(w.nodes[0].notices);

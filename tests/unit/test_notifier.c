@@ -1,5 +1,5 @@
-/* What is left to a notifier's caller: what a failure means, how long to wait, that each message has one end; and memory that runs out. The ways
- * themselves are tested with real servers, in tests/system. */
+/* What is left to a notifier's caller: what a failure means, how long to wait, that each message has one end; and
+ * memory that runs out. The ways themselves are tested with real servers, in tests/system. */
 #include "config.h" /* _GNU_SOURCE */
 
 #include <arpa/inet.h>
@@ -112,7 +112,8 @@ static void a_webhook_says_when_to_come_again(void **state)
     struct ending e = ask("HTTP/1.1 503 Busy\r\nRetry-After: 120\r\nContent-Length: 0\r\n\r\n");
     assert_int_equal(e.code, ERR_IO);
     assert_int_equal(e.retry_after_s, 120);
-    e = ask("HTTP/1.1 503 Busy\r\nRetry-After: Wed, 21 Oct 2015 07:28:00 GMT\r\nContent-Length: 0\r\n\r\n"); /* its clock is late */
+    /* its clock is late */
+    e = ask("HTTP/1.1 503 Busy\r\nRetry-After: Wed, 21 Oct 2015 07:28:00 GMT\r\nContent-Length: 0\r\n\r\n");
     assert_int_equal(e.code, ERR_IO);
     assert_int_equal(e.retry_after_s, 0);
     e = ask("HTTP/1.1 204 Thanks\r\n\r\n");
@@ -132,9 +133,11 @@ static void what_is_refused_would_be_again(void **state)
 static struct ending run(const char *says, int status)
 {
     char path[] = "/tmp/rollcall-sendmail-XXXXXX";
-    struct config_notify c = {.name = "mail", .type = CONFIG_NOTIFY_MAIL, .command = path, .to = {(char[]){"ops@example.com"}}, .n_to = 1};
+    struct config_notify c = {
+        .name = "mail", .type = CONFIG_NOTIFY_MAIL, .command = path, .to = {(char[]){"ops@example.com"}}, .n_to = 1};
     int fd = mkstemp(path);
-    assert_true(fd >= 0 && dprintf(fd, "#!/bin/sh\necho 'sendmail: %s'\nexit %d\n", says, status) > 0 && fchmod(fd, 0700) == 0);
+    assert_true(fd >= 0 && dprintf(fd, "#!/bin/sh\necho 'sendmail: %s'\nexit %d\n", says, status) > 0 &&
+                fchmod(fd, 0700) == 0);
     close(fd);
     struct ending e = send_one(&c);
     unlink(path);
@@ -148,7 +151,7 @@ static void what_a_mail_server_refuses_by_a_program(void **state)
     assert_int_equal(run("server message: 550 5.1.1 no such user", 65).code, ERR_BADARG);
     assert_int_equal(run("server message: 451 4.7.1 later", 69).code, ERR_IO);
     assert_int_equal(run("server message: 535 5.7.8 wrong password", 77).code, ERR_IO); /* somebody may mend it */
-    assert_true(run("cannot write to the queue: Permission denied", 1).has_remedy); /* as Postfix and Exim */
+    assert_true(run("cannot write to the queue: Permission denied", 1).has_remedy);     /* as Postfix and Exim */
 }
 
 /* ── its end ── */
@@ -191,16 +194,16 @@ static void sweep(const struct config_notify *c)
 
 static void has(char *const *env, const char *wanted)
 {
-    for (size_t i = 0; env[i] != NULL; i++) {
+    for (size_t i = 0; env[i] != NULL; i++)
         if (strcmp(env[i], wanted) == 0)
             return;
-    }
     fail_msg("%s is missing", wanted);
 }
 
 static void a_program_learns_what_has_happened(void **state)
 {
-    const struct notice back = {.kind = NOTICE_PASSING, .service = "web", .subject = "a", .why = "", .since_us = 1000, .wall_us = 7001000};
+    const struct notice back = {
+        .kind = NOTICE_PASSING, .service = "web", .subject = "a", .why = "", .since_us = 1000, .wall_us = 7001000};
     const struct notify_message m = {.notifier = "ops", .sender = "here", .notices = &back, .n_notices = 1};
     char **env = program_env_of_message(&m);
     assert_non_null(env);
@@ -218,8 +221,10 @@ static void memory_runs_out(void **state)
         .name = "mail", .type = CONFIG_NOTIFY_MAIL, .server = (char[]){"127.0.0.1:1"}, .has_tls = true, .n_to = 1};
     mail.to[0] = ops;
     sweep(&mail);
-    sweep(&(struct config_notify){
-        .name = "hook", .type = CONFIG_NOTIFY_WEBHOOK, .url = (char[]){"http://127.0.0.1:1/"}, .secret = (char[]){"sesame"}});
+    sweep(&(struct config_notify){.name = "hook",
+                                  .type = CONFIG_NOTIFY_WEBHOOK,
+                                  .url = (char[]){"http://127.0.0.1:1/"},
+                                  .secret = (char[]){"sesame"}});
     sweep(&(struct config_notify){.name = "exec", .type = CONFIG_NOTIFY_EXEC, .command = (char[]){"/bin/true"}});
     sweep(&(struct config_notify){.name = "log", .type = CONFIG_NOTIFY_SYSLOG, .server = (char[]){"/nowhere"}});
 }
@@ -227,12 +232,9 @@ static void memory_runs_out(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(a_webhook_says_when_to_come_again),
-        cmocka_unit_test(what_is_refused_would_be_again),
-        cmocka_unit_test(what_a_mail_server_refuses_by_a_program),
-        cmocka_unit_test(who_is_freed_gives_up),
-        cmocka_unit_test(a_program_learns_what_has_happened),
-        cmocka_unit_test(memory_runs_out),
+        cmocka_unit_test(a_webhook_says_when_to_come_again),       cmocka_unit_test(what_is_refused_would_be_again),
+        cmocka_unit_test(what_a_mail_server_refuses_by_a_program), cmocka_unit_test(who_is_freed_gives_up),
+        cmocka_unit_test(a_program_learns_what_has_happened),      cmocka_unit_test(memory_runs_out),
     };
     return cmocka_run_group_tests(tests, setup, teardown);
 }

@@ -150,7 +150,8 @@ static void who_could_not_be_reached_hears_it_later_in_order(void **state)
     w.down = NULL;
     notify_advance(&w, 5 * MINUTE);
     const char *log = notify_log(&w);
-    assert_non_null(strstr(log, "ops: empty web critical web/b critical web/a passing db-main/a after 120s back db-main after 120s\n"));
+    assert_non_null(strstr(
+        log, "ops: empty web critical web/b critical web/a passing db-main/a after 120s back db-main after 120s\n"));
     assert_null(strstr(strchr(log, '\n') + 1, "ops"));
     assert_true(notify_counts_at(w.nodes[0].notify, 0, &n));
     assert_int_equal(n.waiting, 0);
@@ -190,7 +191,8 @@ static void what_lasts_is_repeated(void **state)
 static void a_service_has_the_tags_of_all_its_instances(void **state)
 {
     begin("[notify x]\ntype = syslog\ngroup = 10s\ntags = prod\nseverity = critical\n");
-    scene_add(&w.scene, "mail", &(struct scene_instance){.id = "a", .address = "10.0.0.1", .tags = {"prod"}, .check = "ttl 1d"});
+    scene_add(&w.scene, "mail",
+              &(struct scene_instance){.id = "a", .address = "10.0.0.1", .tags = {"prod"}, .check = "ttl 1d"});
     notify_add(&w, "mail", "b", 0);
     passes("mail", "a");
     fails("mail", "a");
@@ -220,7 +222,8 @@ static void filters(void **state)
     static const struct {
         const char *keys, *log;
     } cases[] = {
-        {"services = DB_*\n", "10 x: empty db-main critical db-main/a\n70 x: passing db-main/a after 60s back db-main after 60s\n"},
+        {"services = DB_*\n",
+         "10 x: empty db-main critical db-main/a\n70 x: passing db-main/a after 60s back db-main after 60s\n"},
         {"services = web, mail\n", "10 x: critical web/b\n"},
         {"severity = critical\n", "10 x: empty db-main\n70 x: back db-main after 60s\n"},
         {"events = critical, back\n", "10 x: critical web/b critical db-main/a\n"},
@@ -233,8 +236,9 @@ static void filters(void **state)
         snprintf(config, sizeof(config), "[notify x]\ntype = syslog\ngroup = 10s\n%s", cases[i].keys);
         begin(config);
         if (strstr(cases[i].keys, "tags") != NULL) {
-            scene_add(&w.scene, "mail",
-                      &(struct scene_instance){.id = "a", .address = "10.0.0.1", .tags = {"v1", "Prod"}, .check = "ttl 1d"});
+            scene_add(
+                &w.scene, "mail",
+                &(struct scene_instance){.id = "a", .address = "10.0.0.1", .tags = {"v1", "Prod"}, .check = "ttl 1d"});
             passes("mail", "a");
             fails("mail", "a");
         }

@@ -1,5 +1,5 @@
-/* What was told, and what is still to be told, outlives processes: a leader is killed at every step that can be seen from outside, and
- * another one, or a new process, goes on. Nothing is lost, and at most one message comes twice. */
+/* What was told, and what is still to be told, outlives processes: a leader is killed at every step that can be seen
+ * from outside, and another one, or a new process, goes on. Nothing is lost, and at most one message comes twice. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -68,7 +68,8 @@ static unsigned story(size_t n_nodes, unsigned kill_at)
     const char *log = notify_log(&w);
     unsigned twice[5] = {0}, n_twice = 0;
     told_once_or_twice(log, "critical web/a", &twice[0]);
-    uint64_t died_ms = w.died_ms - w.start_ms; /* in the turn of the expiry nothing is written yet, and a new process cannot see it */
+    /* in the turn of the expiry nothing is written yet, and a new process cannot see it */
+    uint64_t died_ms = w.died_ms - w.start_ms;
     if (n_nodes > 1 || died_ms < EXPIRY_MS || died_ms > EXPIRY_MS + 200)
         told_once_or_twice(log, "expired web/c", &twice[1]);
     told_once_or_twice(log, "critical web/b", &twice[2]);
@@ -241,7 +242,8 @@ static void what_lasts_is_repeated_whoever_leads(void **state)
     w.nodes[1].is_dead = true;
     notify_restart(&w, 1);
     notify_advance(&w, 60 * MINUTE + 1000);
-    assert_string_equal(notify_log(&w), "10 ops: critical web/a\n3660 ops again: critical web/a\n7261 ops again: critical web/a\n");
+    assert_string_equal(notify_log(&w),
+                        "10 ops: critical web/a\n3660 ops again: critical web/a\n7261 ops again: critical web/a\n");
     notify_world_fini(&w);
 }
 
@@ -286,12 +288,23 @@ static void who_begins_to_lead_while_it_tells_something(void **state)
 static void what_cannot_be_read_is_left_out(void **state)
 {
     static const char *const values[] = {
-        "", "\n", "x", "1 0 1 5 5 5 1 1 web a\t\n", "1 0 1 5 5 5 1 1 web a\n", "1 77 1 5 5 5 1 1 web a\t\n",
-        "1 0 9 5 5 5 1 1 web a\t\n", "1 0 1 5 5 5 1 1 w/b a\t\n", "1 0 1 5 5 5 1 1 - \t\n", "1 0 1 5 5 5 1 1 web a b\t\n",
-        "3 0 1 99999999999999999999 5 5 1 1 web a\t", "1 0 1 5 5 5 1 1 ", "-1 0 1 5 5 5 1 1 web \t\n",
+        "",
+        "\n",
+        "x",
+        "1 0 1 5 5 5 1 1 web a\t\n",
+        "1 0 1 5 5 5 1 1 web a\n",
+        "1 77 1 5 5 5 1 1 web a\t\n",
+        "1 0 9 5 5 5 1 1 web a\t\n",
+        "1 0 1 5 5 5 1 1 w/b a\t\n",
+        "1 0 1 5 5 5 1 1 - \t\n",
+        "1 0 1 5 5 5 1 1 web a b\t\n",
+        "3 0 1 99999999999999999999 5 5 1 1 web a\t",
+        "1 0 1 5 5 5 1 1 ",
+        "-1 0 1 5 5 5 1 1 web \t\n",
     };
-    static const char *const keys[] = {"notify/ops/0", "notify/ops/", "notify/ops/0x", "notify/ops/77", "notify/nobody/0", "notify",
-                                       "all/silence/web", "all/silence/", "all/silence/a b", "x"};
+    static const char *const keys[] = {
+        "notify/ops/0", "notify/ops/",     "notify/ops/0x", "notify/ops/77",   "notify/nobody/0",
+        "notify",       "all/silence/web", "all/silence/",  "all/silence/a b", "x"};
     notify_world_init(&w, 2, OPS);
     for (size_t k = 0; k < sizeof(keys) / sizeof(keys[0]); k++)
         for (size_t i = 0; i < sizeof(values) / sizeof(values[0]); i++)
@@ -306,8 +319,10 @@ static void what_cannot_be_read_is_left_out(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(the_leader_dies_at_every_step),     cmocka_unit_test(a_server_that_is_alone_dies_at_every_step),
-        cmocka_unit_test(a_change_of_the_leader_tells_nothing), cmocka_unit_test(a_restart_tells_nothing_again),
+        cmocka_unit_test(the_leader_dies_at_every_step),
+        cmocka_unit_test(a_server_that_is_alone_dies_at_every_step),
+        cmocka_unit_test(a_change_of_the_leader_tells_nothing),
+        cmocka_unit_test(a_restart_tells_nothing_again),
         cmocka_unit_test(who_was_not_reached_before_a_restart_hears_how_things_are),
         cmocka_unit_test(tags_are_known_again_after_a_restart),
         cmocka_unit_test(who_was_never_reached_hears_how_long_it_was),

@@ -98,7 +98,8 @@ static void summary_says_it_all(void **state)
 /* The last three of five fail: all are gone. */
 static void summary_of_a_service_that_is_down(void **state)
 {
-    struct notice some[] = {critical("", "", 0), critical("web-1", "", 2), critical("web-2", "", 1), critical("web-3", "", 0)};
+    struct notice some[] = {critical("", "", 0), critical("web-1", "", 2), critical("web-2", "", 1),
+                            critical("web-3", "", 0)};
     some[0].kind = NOTICE_EMPTY;
     some[0].subject = NULL;
     struct notify_message m = message(some, 4);
@@ -132,7 +133,8 @@ static void summary_of_several_services(void **state)
 
 static void summary_of_the_registry(void **state)
 {
-    struct notice store = {.kind = NOTICE_DEGRADED, .severity = SEVERITY_CRITICAL, .subject = "store", .why = "disk full"};
+    struct notice store = {
+        .kind = NOTICE_DEGRADED, .severity = SEVERITY_CRITICAL, .subject = "store", .why = "disk full"};
     struct notify_message m = message(&store, 1);
     m.n_services = 0;
     assert_summary(&m, "registry: store in trouble");
@@ -207,8 +209,9 @@ static void mail_to_the_byte(void **state)
 {
     static const char *const to[] = {"ops@example.com", "root"};
     const struct notify_mail mail = {.from = "rollcall@example.com", .to = to, .n_to = 2};
-    struct notice n = critical("web-1", "gr\xc3\xbc\xc3\x9f"
-                                        "e = 1 \n",
+    struct notice n = critical("web-1",
+                               "gr\xc3\xbc\xc3\x9f"
+                               "e = 1 \n",
                                4);
     struct notify_message m = message(&n, 1);
     notify_mail(&m, &mail, &out);
@@ -266,12 +269,13 @@ static void json_to_the_byte(void **state)
     n.desc = d;
     struct notify_message m = message(&n, 1);
     notify_body(&m, &(struct config_notify){.format = CONFIG_FORMAT_JSON}, &out);
-    assert_out("{\"id\":\"00000000000004d2\",\"notifier\":\"ops\",\"sender\":\"node-a\",\"summary\":\"web: web-1 critical\","
-               "\"time_us\":1797649230000000,\"severity\":\"warning\",\"repeat\":false,\"test\":false,\"services\":1,"
-               "\"counts\":{\"critical\":1},\"events\":[{\"severity\":\"warning\",\"event\":\"critical\",\"service\":\"web\","
-               "\"id\":\"web-1\",\"why\":\"said \\\"no\\\"\\n\",\"number\":96,\"time_us\":1797649201000000,"
-               "\"served\":4,\"registered\":5,\"lasted_ms\":null,\"address\":\"10.0.0.5\",\"port\":8080,\"tags\":[\"eu\"],"
-               "\"meta\":{\"owner\":\"team \\\"a\\\"\"}}]}");
+    assert_out(
+        "{\"id\":\"00000000000004d2\",\"notifier\":\"ops\",\"sender\":\"node-a\",\"summary\":\"web: web-1 critical\","
+        "\"time_us\":1797649230000000,\"severity\":\"warning\",\"repeat\":false,\"test\":false,\"services\":1,"
+        "\"counts\":{\"critical\":1},\"events\":[{\"severity\":\"warning\",\"event\":\"critical\",\"service\":\"web\","
+        "\"id\":\"web-1\",\"why\":\"said \\\"no\\\"\\n\",\"number\":96,\"time_us\":1797649201000000,"
+        "\"served\":4,\"registered\":5,\"lasted_ms\":null,\"address\":\"10.0.0.5\",\"port\":8080,\"tags\":[\"eu\"],"
+        "\"meta\":{\"owner\":\"team \\\"a\\\"\"}}]}");
     description_unref(d);
 }
 
@@ -280,14 +284,15 @@ static void rooms_are_not_called(void **state)
     struct notice n = critical("web-1", "![x](http://a) <!channel> & \"@all\"", 4);
     struct notify_message m = message(&n, 1);
     notify_body(&m, &(struct config_notify){.format = CONFIG_FORMAT_SLACK}, &out);
-    assert_non_null(strstr(buf_cstr(&out), "has failed: ![x]\xe2\x80\x8b(http://a) &lt;!channel&gt; &amp; \\\"@\xe2\x80\x8b"
-                                            "all\\\"  \\n"));
+    assert_non_null(strstr(buf_cstr(&out),
+                           "has failed: ![x]\xe2\x80\x8b(http://a) &lt;!channel&gt; &amp; \\\"@\xe2\x80\x8b"
+                           "all\\\"  \\n"));
     assert_memory_equal(out.data, "{\"text\":\"web: web-1 critical  \\n", 32);
     buf_reset(&out);
     notify_body(&m, &(struct config_notify){.format = CONFIG_FORMAT_MATRIX}, &out);
     assert_memory_equal(out.data, "{\"msgtype\":\"m.text\",\"m.mentions\":{},\"body\":\"web: web-1 critical\\n", 65);
     assert_non_null(strstr(buf_cstr(&out), "has failed: ![x]\xe2\x80\x8b(http://a) <!channel> & \\\"@\xe2\x80\x8b"
-                                            "all\\\"\\n"));
+                                           "all\\\"\\n"));
 }
 
 /* Discord refuses what is longer than 2,000 characters. The worst are listed, and what is served stays true. */
@@ -313,17 +318,19 @@ static void alerts_begin_and_end(void **state)
     struct notify_message m = message(n, 2);
     struct config_notify c = {.format = CONFIG_FORMAT_ALERTMANAGER, .repeat_ms = 5 * 60000};
     notify_body(&m, &c, &out);
-    assert_out("[{\"labels\":{\"alertname\":\"RollcallInstanceFailed\",\"severity\":\"warning\",\"service\":\"web\","
-               "\"instance\":\"web-1\"},\"annotations\":{\"summary\":\"web: web-1 critical\",\"description\":\"HTTP 503\","
-               "\"sender\":\"node-a\"},\"startsAt\":\"2026-12-19T03:00:01Z\",\"endsAt\":\"2026-12-19T03:20:30Z\"},"
-               "{\"labels\":{\"alertname\":\"RollcallInstanceFailed\",\"severity\":\"warning\",\"service\":\"web\","
-               "\"instance\":\"web-2\"},\"annotations\":{\"summary\":\"web: web-2 passing again\",\"sender\":\"node-a\"},"
-               "\"startsAt\":\"2026-12-19T02:59:00Z\",\"endsAt\":\"2026-12-19T03:00:00Z\"}]");
+    assert_out(
+        "[{\"labels\":{\"alertname\":\"RollcallInstanceFailed\",\"severity\":\"warning\",\"service\":\"web\","
+        "\"instance\":\"web-1\"},\"annotations\":{\"summary\":\"web: web-1 critical\",\"description\":\"HTTP 503\","
+        "\"sender\":\"node-a\"},\"startsAt\":\"2026-12-19T03:00:01Z\",\"endsAt\":\"2026-12-19T03:20:30Z\"},"
+        "{\"labels\":{\"alertname\":\"RollcallInstanceFailed\",\"severity\":\"warning\",\"service\":\"web\","
+        "\"instance\":\"web-2\"},\"annotations\":{\"summary\":\"web: web-2 passing again\",\"sender\":\"node-a\"},"
+        "\"startsAt\":\"2026-12-19T02:59:00Z\",\"endsAt\":\"2026-12-19T03:00:00Z\"}]");
     c.repeat_ms = 0;
     n[1].since_us = n[1].wall_us + 60 * SECOND; /* the clock was put back */
     notify_body(&m, &c, &out);
     assert_non_null(strstr(buf_cstr(&out), "\"endsAt\":\"2026-12-26T03:00:30Z\""));
-    assert_non_null(strstr(buf_cstr(&out), "\"startsAt\":\"2026-12-19T03:00:00Z\",\"endsAt\":\"2026-12-19T03:00:00Z\""));
+    assert_non_null(
+        strstr(buf_cstr(&out), "\"startsAt\":\"2026-12-19T03:00:00Z\",\"endsAt\":\"2026-12-19T03:00:00Z\""));
 }
 
 int main(void)

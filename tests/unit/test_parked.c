@@ -151,7 +151,8 @@ static void who_is_nobody_after_all_is_forwarded(void **state)
     parked_add(parked, from, &h, &item);
     assert_false(parked_run(parked));
     assert_true(recv(to, packet, sizeof(packet), MSG_DONTWAIT) > 0);
-    assert_int_equal(scene_header(packet).flags & DNS_RCODE_MASK, DNS_NXDOMAIN); /* a private address: nobody is asked */
+    /* a private address: nobody is asked */
+    assert_int_equal(scene_header(packet).flags & DNS_RCODE_MASK, DNS_NXDOMAIN);
     assert_int_equal(scene_header(packet).ns, 1);
     parked_free(parked);
     forwarder_free(forwarder);

@@ -137,8 +137,8 @@ int main(void)
 {
 #define TEST(f) cmocka_unit_test_setup_teardown(f, setup, teardown)
     const struct CMUnitTest tests[] = {
-        TEST(silence_is_a_timeout),        TEST(an_empty_answer_is_no_health),  TEST(a_web_server_is_told_apart),
-        TEST(a_greeting_may_be_a_goodbye), TEST(no_descriptors_is_no_result), TEST(the_end_of_the_prober_cancels),
+        TEST(silence_is_a_timeout),        TEST(an_empty_answer_is_no_health), TEST(a_web_server_is_told_apart),
+        TEST(a_greeting_may_be_a_goodbye), TEST(no_descriptors_is_no_result),  TEST(the_end_of_the_prober_cancels),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -256,10 +256,12 @@ static void test_work_is_of_the_touched_names(void **state)
     enum { N = 1000 };
     begin();
     register_many(N);
-    assert_int_equal(flush_visits(), 2 * N + 100 + 1); /* own tags and ports, the rare ones, the service's: their nodes */
+    /* own tags and ports, the rare ones, the service's: their nodes */
+    assert_int_equal(flush_visits(), 2 * N + 100 + 1);
     assert_int_equal(flush_visits(), 0);
     scene_add(&scene, "web", &(struct scene_instance){.id = "n1", .address = "10.1.1.1", .tags = {"own1", "rare1"}});
-    assert_int_equal(flush_visits(), 2); /* the port that is gone, the tag that only this one has: nobody asks for others */
+    /* the port that is gone, the tag that only this one has: nobody asks for others */
+    assert_int_equal(flush_visits(), 2);
     assert_int_equal(answers("web.service.local", DNS_A), 8);
     assert_int_equal(answers("rare7.web.service.local", DNS_A), 8);
     for (unsigned i = 0; i < 3; i++) {
@@ -383,7 +385,8 @@ static void test_carriers_keep_the_order_of_registration(void **state)
     }
     struct publish_pick first;
     struct err e;
-    assert_int_equal(publish_pick(scene.publisher, &(struct publish_wanted){.service = "web", .tag = "new"}, &first, &e), 0);
+    assert_int_equal(
+        publish_pick(scene.publisher, &(struct publish_wanted){.service = "web", .tag = "new"}, &first, &e), 0);
     assert_int_equal(first.port, 1000);
     scene_fini(&scene);
 }

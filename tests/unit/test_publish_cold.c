@@ -439,9 +439,12 @@ static void test_pick_by_id(void **state)
     add("web", "b", 0);
     for (int i = 0; i < 2; i++) {
         struct publish_pick pick;
-        assert_int_equal(publish_pick(scene.publisher, &(struct publish_wanted){.service = "web", .tag = "B"}, &pick, NULL), 0);
+        assert_int_equal(
+            publish_pick(scene.publisher, &(struct publish_wanted){.service = "web", .tag = "B"}, &pick, NULL), 0);
         assert_string_equal(pick.instance->desc->id, "b");
-        assert_int_equal(publish_pick(scene.publisher, &(struct publish_wanted){.service = "web", .tag = "c"}, &pick, NULL), ERR_NOTFOUND);
+        assert_int_equal(
+            publish_pick(scene.publisher, &(struct publish_wanted){.service = "web", .tag = "c"}, &pick, NULL),
+            ERR_NOTFOUND);
         scene_ask(&scene, "b.web.service.local", DNS_A);
     }
     scene_fini(&scene);

@@ -18,7 +18,10 @@
 static struct scene scene;
 
 /* Of constants alone: a const struct is none to clang. */
-#define POLICY {.ttl_s = 5, .max_answers = 8, .answer = ANSWER_FEW, .order = ORDER_ROTATE}
+#define POLICY                                                                                                         \
+    {                                                                                                                  \
+        .ttl_s = 5, .max_answers = 8, .answer = ANSWER_FEW, .order = ORDER_ROTATE                                      \
+    }
 static const struct service_policy policy = POLICY;
 
 static const char zone_text[] = "$TTL 60\nwww A 192.0.2.1\nwww A 192.0.2.2\nmail MX 10 www\n";

@@ -196,8 +196,8 @@ static void test_ttls_beside_the_writer(void **state)
 
 /* ── a pointer in the first instant ── */
 
-/* The least that a reader can do, so that it often has only just come online when the writer looks: of all that could be
- * wrong with grace periods this finds a store that is late. */
+/* The least that a reader can do, so that it often has only just come online when the writer looks: of all that could
+ * be wrong with grace periods this finds a store that is late. */
 #define SWAPS (3200000 / SHORTER)
 #define LOOKS 64 /* of the reader at one object */
 

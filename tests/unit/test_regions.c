@@ -139,13 +139,15 @@ static struct scene_options three_regions(void)
         add_subnet(&configured[i], subnets[i], 16);
     }
     strcpy(configured[1].near[configured[1].n_near++], "us");
-    return (struct scene_options){.regions = {.regions = configured, .n = 3, .threshold = 70, .resolvers = &resolver, .n_resolvers = 1}};
+    return (struct scene_options){
+        .regions = {.regions = configured, .n = 3, .threshold = 70, .resolvers = &resolver, .n_resolvers = 1}};
 }
 
 static void add(const char *id, const char *address, const char *region)
 {
-    scene_add(&scene, "web",
-              &(struct scene_instance){.id = id, .address = address, .region = region, .check = "ttl 1h", .tags = {"blue"}});
+    scene_add(
+        &scene, "web",
+        &(struct scene_instance){.id = id, .address = address, .region = region, .check = "ttl 1h", .tags = {"blue"}});
     scene_report(&scene, "web", id, CHECK_PASSING);
 }
 
@@ -165,7 +167,7 @@ static void begin(void)
 
 struct asked {
     size_t len;
-    unsigned n;                /* records in the answer */
+    unsigned n;                              /* records in the answer */
     char first[INET6_ADDRSTRLEN], all[1024]; /* addresses; `all` with those of the additional records */
 };
 
@@ -213,7 +215,8 @@ static struct asked ask_from(const char *client)
 /* In the order of their names. */
 static const char *const regions[] = {"ap", "eu", "us"};
 static const char *const clients[] = {"10.3.9.9", "10.1.9.9", "10.2.9.9"};
-static const char *const members[][2] = {{"10.3.0.1", "192.168.3.2"}, {"10.1.0.1", "192.168.1.2"}, {"10.2.0.1", "192.168.2.2"}};
+static const char *const members[][2] = {
+    {"10.3.0.1", "192.168.3.2"}, {"10.1.0.1", "192.168.1.2"}, {"10.2.0.1", "192.168.2.2"}};
 
 /* Which region's instances are in the answer, and nobody else's. */
 static int home_of(const struct asked *a)
@@ -236,11 +239,13 @@ static void test_clients_stay_at_home(void **state)
     begin();
     for (int i = 0; i < 3; i++) {
         for (int r = 0; r < 3; r++) {
-            struct asked a = ask(&(struct scene_query){.name = names[i], .type = i < 2 ? DNS_A : DNS_SRV, .from = clients[r]});
+            struct asked a =
+                ask(&(struct scene_query){.name = names[i], .type = i < 2 ? DNS_A : DNS_SRV, .from = clients[r]});
             assert_int_equal(a.n, 2);
             assert_int_equal(home_of(&a), r);
         }
-        struct asked nowhere = ask(&(struct scene_query){.name = names[i], .type = i < 2 ? DNS_A : DNS_SRV, .from = "172.16.0.1"});
+        struct asked nowhere =
+            ask(&(struct scene_query){.name = names[i], .type = i < 2 ? DNS_A : DNS_SRV, .from = "172.16.0.1"});
         assert_int_equal(nowhere.n, 6);
     }
     scene_fini(&scene);
@@ -253,7 +258,8 @@ static void test_rotation_by_region(void **state)
     char last[3][INET6_ADDRSTRLEN] = {""};
     for (int i = 0; i < 30; i++) {
         if (i == 15) { /* another answer, the same rotation */
-            scene_add(&scene, "web", &(struct scene_instance){.id = "more", .address = "10.9.0.1,2001:db8::1", .region = "nowhere"});
+            scene_add(&scene, "web",
+                      &(struct scene_instance){.id = "more", .address = "10.9.0.1,2001:db8::1", .region = "nowhere"});
             scene_remove(&scene, "web", "more");
             assert_int_equal(scene_flush(&scene), 0);
         }
@@ -319,7 +325,7 @@ static void test_spilling(void **state)
     scene_report(&scene, "web", "eu1", CHECK_CRITICAL); /* half of eu: what is left takes 1/0.7 of its part */
     assert_int_equal(scene_flush(&scene), 0);
     count_homes(EU, counts);
-    assert_in_range(counts[EU], 4300, 4850); /* 46 of 64 */
+    assert_in_range(counts[EU], 4300, 4850);         /* 46 of 64 */
     assert_int_equal(counts[EU] + counts[US], 6400); /* near */
     count_homes(AP, counts);
     assert_int_equal(counts[AP], 6400);
@@ -349,7 +355,9 @@ static void live(int minutes)
 
 static void add_leased(const char *id, const char *address, const char *region, uint32_t lease_ms)
 {
-    scene_add(&scene, "web", &(struct scene_instance){.id = id, .address = address, .region = region, .lease_ms = lease_ms, .tags = {"blue"}});
+    scene_add(&scene, "web",
+              &(struct scene_instance){
+                  .id = id, .address = address, .region = region, .lease_ms = lease_ms, .tags = {"blue"}});
 }
 
 /* Of `name`, how many of 6,400 questions of eu's clients stay at home? */
@@ -389,7 +397,9 @@ static void test_ordinary_restarts_are_no_loss(void **state)
     live(6);
     add_leased("new1", members[1][0], "eu", 60000);
     add_leased("new2", members[1][1], "eu", 60000);
-    scene_add(&scene, "web", &(struct scene_instance){.id = "bad", .address = "192.168.1.9", .region = "eu", .check = "ttl 1h", .lease_ms = 60000});
+    scene_add(&scene, "web",
+              &(struct scene_instance){
+                  .id = "bad", .address = "192.168.1.9", .region = "eu", .check = "ttl 1h", .lease_ms = 60000});
     live(2);
     assert_int_equal(stay_at_home("web.service.local"), 6400);
     scene_drain(&scene, "web", "eu1", false);
@@ -406,7 +416,8 @@ static void test_a_name_that_cools_is_still_found(void **state)
 {
     struct scene_options o = three_regions();
     scene_init(&scene, &o);
-    scene_add(&scene, "nat", &(struct scene_instance){.id = "a", .address = "192.168.0.9", .reached_by = {{"us", "198.51.100.9"}}});
+    scene_add(&scene, "nat",
+              &(struct scene_instance){.id = "a", .address = "192.168.0.9", .reached_by = {{"us", "198.51.100.9"}}});
     assert_int_equal(scene_flush(&scene), 0);
     assert_int_equal(ask(&(struct scene_query){.name = "a.nat.service.local", .from = clients[1]}).n, 1);
     scene_advance(&scene, 60000); /* looks, and forgets that it was asked for */
@@ -452,7 +463,8 @@ static void test_addresses_for_a_region(void **state)
     struct scene_options o = three_regions();
     scene_init(&scene, &o);
     scene_add(&scene, "nat",
-              &(struct scene_instance){.id = "a", .address = "192.168.0.9,2001:db8::9", .reached_by = {{"US", "198.51.100.9"}}});
+              &(struct scene_instance){
+                  .id = "a", .address = "192.168.0.9,2001:db8::9", .reached_by = {{"US", "198.51.100.9"}}});
     assert_int_equal(scene_flush(&scene), 0);
     for (int i = 0; i < 4; i++) {
         struct scene_query q = {.name = names[i % 2], .type = i < 2 ? DNS_A : DNS_SRV, .from = clients[2]};
@@ -471,9 +483,11 @@ static void test_addresses_while_spilling(void **state)
 {
     struct scene_options o = three_regions();
     scene_init(&scene, &o);
-    scene_add(&scene, "nat", &(struct scene_instance){.id = "a", .address = "10.2.0.9", .reached_by = {{"eu", "198.51.100.9"}}});
+    scene_add(&scene, "nat",
+              &(struct scene_instance){.id = "a", .address = "10.2.0.9", .reached_by = {{"eu", "198.51.100.9"}}});
     for (int r = 0; r < 2; r++) {
-        scene_add(&scene, "nat", &(struct scene_instance){.id = regions[r], .address = members[r][0], .check = "ttl 1h"});
+        scene_add(&scene, "nat",
+                  &(struct scene_instance){.id = regions[r], .address = members[r][0], .check = "ttl 1h"});
         scene_report(&scene, "nat", regions[r], CHECK_PASSING);
         scene_report(&scene, "nat", regions[r], CHECK_CRITICAL);
     }
@@ -593,7 +607,8 @@ static void test_own_region_and_reload(void **state)
 static int scope_told(size_t len)
 {
     static const uint8_t head[] = {0, DNS_OPTION_SUBNET, 0};
-    const uint8_t *at = memmem(scene.packet + len - 8, 8, head, sizeof(head)); /* without an address, else of three octets */
+    /* without an address, else of three octets */
+    const uint8_t *at = memmem(scene.packet + len - 8, 8, head, sizeof(head));
     at = at != NULL ? at : memmem(scene.packet + len - 11, 11, head, sizeof(head));
     return at != NULL ? at[4 + SUBNET_SCOPE_AT] : -1;
 }
@@ -631,12 +646,12 @@ static void test_malformed_subnet(void **state)
         const char *bytes;
         uint8_t len;
     } bad[] = {
-        {"\0\1\30\0\12\2", 6},      /* an octet is missing */
-        {"\0\1\30\0\12\2\3\0", 8},  /* one too many */
-        {"\0\1\30\10\12\2\3", 7},   /* a scope */
-        {"\0\1\27\0\12\2\3", 7},    /* bits behind the prefix */
+        {"\0\1\30\0\12\2", 6},       /* an octet is missing */
+        {"\0\1\30\0\12\2\3\0", 8},   /* one too many */
+        {"\0\1\30\10\12\2\3", 7},    /* a scope */
+        {"\0\1\27\0\12\2\3", 7},     /* bits behind the prefix */
         {"\0\1\41\0\12\2\3\0\0", 9}, /* 33 bits */
-        {"\0\3\10\0\12", 5},        /* no family */
+        {"\0\3\10\0\12", 5},         /* no family */
         {"\0\1\30", 3},
         {"\0\2\200\0\1\1\1\1\1\1\1\1\1\1\1\1\1\1\1\1\1", 21},
     };
@@ -645,7 +660,8 @@ static void test_malformed_subnet(void **state)
     ask_from(clients[1]);
     for (size_t i = 0; i < 2 * sizeof(bad) / sizeof(bad[0]); i++) {
         uint8_t address[4], packet[DNS_UDP_MAX];
-        size_t len = scene_query(packet, &(struct scene_query){.name = "web.service.local", .type = DNS_A, .has_edns = true});
+        size_t len =
+            scene_query(packet, &(struct scene_query){.name = "web.service.local", .type = DNS_A, .has_edns = true});
         struct wire_writer w = wire_writer(packet + len - 2, 64);
         wire_write_u16(&w, (uint16_t)(4 + bad[i / 2].len));
         wire_write_u16(&w, DNS_OPTION_SUBNET);
@@ -653,8 +669,10 @@ static void test_malformed_subnet(void **state)
         wire_write(&w, bad[i / 2].bytes, bad[i / 2].len);
         inet_pton(AF_INET, from[i % 2], address);
         struct answer_request rq = {.now_ms = scene.now_ms + SCENE_LAG_MS};
-        struct answer_item item = {
-            .packet = packet, .len = (size_t)(w.at - packet), .cap = sizeof(packet), .client = {.address = address, .len = 4}};
+        struct answer_item item = {.packet = packet,
+                                   .len = (size_t)(w.at - packet),
+                                   .cap = sizeof(packet),
+                                   .client = {.address = address, .len = 4}};
         answer_batch(answers_reader(scene.answers, 0), &rq, &item, 1);
         assert_int_equal(scene_header(packet).flags & DNS_RCODE_MASK, i % 2 == 0 ? DNS_FORMERR : DNS_NOERROR);
     }

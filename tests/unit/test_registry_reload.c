@@ -95,7 +95,8 @@ static void test_configure(void **state)
     struct check_spec check;
     char room[CHECK_STRINGS_MAX];
     assert_int_equal(check_spec_parse("tcp://:80", room, &check, NULL), 0);
-    w->sections[0] = (struct service_section){.name = "Web", .policy = {.ttl_s = 9, .protect_threshold = 50, .check = &check}};
+    w->sections[0] =
+        (struct service_section){.name = "Web", .policy = {.ttl_s = 9, .protect_threshold = 50, .check = &check}};
     w->sections[1] = (struct service_section){.name = "new", .policy = {.ttl_s = 9, .check = &check}};
     w->n_sections = 2;
     assert_true(sweep(w, reload) >= 8);
@@ -203,12 +204,9 @@ static void test_renew_allocates_nothing(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_new),
-        cmocka_unit_test(test_configure),
-        cmocka_unit_test(test_reserve),
-        cmocka_unit_test(test_restore),
-        cmocka_unit_test(test_restore_hold),
-        cmocka_unit_test(test_renew_allocates_nothing),
+        cmocka_unit_test(test_new),          cmocka_unit_test(test_configure),
+        cmocka_unit_test(test_reserve),      cmocka_unit_test(test_restore),
+        cmocka_unit_test(test_restore_hold), cmocka_unit_test(test_renew_allocates_nothing),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

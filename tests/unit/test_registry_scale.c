@@ -1,4 +1,5 @@
-/* What a registry of very many instances promises: bytes for each, and steps that stay short whatever happens at once. */
+/* What a registry of very many instances promises: bytes for each, and steps that stay short whatever happens at
+ * once. */
 #include "registry/registry.h"
 
 #include <setjmp.h>
@@ -10,11 +11,11 @@
 
 #include "tests/lib/heap.h"
 
-#define SLICE    100
-#define LEASE_MS 60000
-#define GRACE_MS 5000
-#define BYTES    303 /* of an instance at most: the 288 measured with a million, and a twentieth more */
-#define CHECK    "http://:8080/healthz interval=10s"
+#define SLICE       100
+#define LEASE_MS    60000
+#define GRACE_MS    5000
+#define BYTES       303 /* of an instance at most: the 288 measured with a million, and a twentieth more */
+#define CHECK       "http://:8080/healthz interval=10s"
 #define CHECK_BYTES 571 /* of an instance with it: 519 measured, and a tenth more */
 
 static struct {
@@ -340,14 +341,20 @@ static void a_look_ahead_changes_nothing(void **state)
         const char *service, *id;
         int code;
     } rows[] = {
-        {"service-0", "10-20-100-100-8080", 0}, {"SERVICE_0", "10_20-100-100-8080", 0}, {"service-0", "10-20-100-101-8080", ERR_NOLEASE},
-        {"nosuch", "10-20-100-100-8080", ERR_NOLEASE}, {longest, "a", ERR_BADARG}, {"a", longest, ERR_BADARG}, {"", "", ERR_BADARG},
+        {"service-0", "10-20-100-100-8080", 0},
+        {"SERVICE_0", "10_20-100-100-8080", 0},
+        {"service-0", "10-20-100-101-8080", ERR_NOLEASE},
+        {"nosuch", "10-20-100-100-8080", ERR_NOLEASE},
+        {longest, "a", ERR_BADARG},
+        {"a", longest, ERR_BADARG},
+        {"", "", ERR_BADARG},
     };
     enum { N = sizeof(rows) / sizeof(rows[0]) };
     struct event events[2 * N] = {0};
     add(0, 0, 0);
     for (size_t i = 0; i < 2 * N; i++)
-        events[i] = (struct event){.type = EVENT_RENEW, .request = i + 1, .service = rows[i % N].service, .id = rows[i % N].id};
+        events[i] =
+            (struct event){.type = EVENT_RENEW, .request = i + 1, .service = rows[i % N].service, .id = rows[i % N].id};
     registry_look_ahead(w.registry, events, N);
     for (size_t i = 0; i < 2 * N; i++) { /* the second half was not looked at */
         effects_clear(&w.effects);
@@ -375,9 +382,8 @@ static void each_refusal_has_its_text(void **state)
     assert_int_equal(w.effects.n, N + 1);
     for (unsigned i = 0; i < N; i++)
         assert_string_equal(w.effects.items[1 + i].u.reply.text,
-                            i % 2 == 0
-                                ? "no instance \"10-20-100-100-8080\" of service \"service-0\"; register again"
-                                : "no instance \"10-20-100-100-8080\" of service \"service-0\"");
+                            i % 2 == 0 ? "no instance \"10-20-100-100-8080\" of service \"service-0\"; register again"
+                                       : "no instance \"10-20-100-100-8080\" of service \"service-0\"");
 }
 
 int main(void)

@@ -13,9 +13,9 @@
 #include "engine/resp.h"
 #include "engine/resp_write.h"
 
-#define MAX 4096     /* bytes of a request in these tests */
+#define MAX       4096 /* bytes of a request in these tests */
 #define TRACE_MAX 8192
-#define ROOM (4 * 4096)
+#define ROOM      (4 * 4096)
 
 static struct resp_request rq;
 
@@ -276,8 +276,12 @@ static void write_everything(struct resp_writer *w)
 
 static void replies_in_both_protocols(void **state)
 {
-    static const char resp2[] = "+OK\r\n-BADARG a??b?\xc3\xa4?\r\n:0\r\n:18446744073709551615\r\n$3\r\na\0b\r\n$0\r\n\r\n$-1\r\n*2\r\n*6\r\n*4\r\n";
-    static const char resp3[] = "+OK\r\n-BADARG a??b?\xc3\xa4?\r\n:0\r\n:18446744073709551615\r\n$3\r\na\0b\r\n$0\r\n\r\n_\r\n*2\r\n%3\r\n>4\r\n";
+    static const char resp2[] =
+        "+OK\r\n-BADARG "
+        "a??b?\xc3\xa4?\r\n:0\r\n:18446744073709551615\r\n$3\r\na\0b\r\n$0\r\n\r\n$-1\r\n*2\r\n*6\r\n*4\r\n";
+    static const char resp3[] =
+        "+OK\r\n-BADARG "
+        "a??b?\xc3\xa4?\r\n:0\r\n:18446744073709551615\r\n$3\r\na\0b\r\n$0\r\n\r\n_\r\n*2\r\n%3\r\n>4\r\n";
     struct buf out;
 
     buf_init(&out, 0);

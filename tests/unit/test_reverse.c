@@ -185,8 +185,9 @@ static void test_answers_are_never_cut(void **state)
         add(service, id, "2001:db8::5");
     }
     size_t len = scene_query_ask(
-        &scene, &(struct scene_query){.name = "5.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.8.b.d.0.1.0.0.2.ip6.arpa",
-                                      .type = DNS_PTR});
+        &scene,
+        &(struct scene_query){.name = "5.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.8.b.d.0.1.0.0.2.ip6.arpa",
+                              .type = DNS_PTR});
     assert_true(len <= DNS_UDP_MIN && (scene_header(scene.packet).flags & DNS_TC) == 0);
     assert_int_equal(scene_header(scene.packet).an, 2);
     scene_fini(&scene);
@@ -210,8 +211,9 @@ static void test_end_of_a_lease(void **state)
 /* Where a reverse zone is served, its names win, and addresses without one have their instances. */
 static void test_a_static_name_wins(void **state)
 {
-    static const struct scene_options o = {.domains = {"0.0.10.in-addr.arpa", "service.local"},
-                                           .zones = {"5 IN PTR printer.example.\n7 IN TXT \"no name\"\nx.8 IN TXT \"x\"\n"}};
+    static const struct scene_options o = {
+        .domains = {"0.0.10.in-addr.arpa", "service.local"},
+        .zones = {"5 IN PTR printer.example.\n7 IN TXT \"no name\"\nx.8 IN TXT \"x\"\n"}};
     scene_init(&scene, &o);
     for (int i = 5; i < 10; i++) {
         char address[16], id[8];

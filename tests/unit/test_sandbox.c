@@ -56,9 +56,8 @@ static int without_programs(void)
 static int with_programs(void)
 {
     bool is_run = false;
-    if (are_hostile_calls_refused()) {
+    if (are_hostile_calls_refused())
         run_true(&is_run); /* its status is 0, as AS_WANTED */
-    }
     return NOT_AS_WANTED;
 }
 
@@ -72,9 +71,8 @@ static int call_ptrace(void)
 static int status_of(struct sandbox_options o, int (*act)(void), char *log, size_t cap)
 {
     int ends[2], status;
-    if (!HAVE_SECCOMP) {
+    if (!HAVE_SECCOMP)
         skip();
-    }
     assert_int_equal(pipe(ends), 0);
     pid_t pid = fork();
     if (pid == 0) {

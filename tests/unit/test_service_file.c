@@ -122,10 +122,11 @@ static void consul_definitions_are_read(void **state)
 
 static void grpc_checks_are_read(void **state)
 {
-    gives("{\"service\": {\"name\": \"a\", \"address\": \"1.1.1.1\", \"port\": 1, \"checks\": [\n"
-          "{\"grpc\": \"10.0.0.7:8001/redis.Info\", \"grpc_use_tls\": false},\n"
-          "{\"GRPC\": \":8002\", \"GRPCUseTLS\": true, \"TLSSkipVerify\": true, \"Interval\": \"5s\"}]}}",
-          "1: a 1-1-1-1-1 1.1.1.1 1 w1 p0 (grpc://10.0.0.7:8001/redis.Info) (grpcs://:8002 interval=5s insecure=yes)\n");
+    gives(
+        "{\"service\": {\"name\": \"a\", \"address\": \"1.1.1.1\", \"port\": 1, \"checks\": [\n"
+        "{\"grpc\": \"10.0.0.7:8001/redis.Info\", \"grpc_use_tls\": false},\n"
+        "{\"GRPC\": \":8002\", \"GRPCUseTLS\": true, \"TLSSkipVerify\": true, \"Interval\": \"5s\"}]}}",
+        "1: a 1-1-1-1-1 1.1.1.1 1 w1 p0 (grpc://10.0.0.7:8001/redis.Info) (grpcs://:8002 interval=5s insecure=yes)\n");
 }
 
 static void names_of_the_http_interface_are_the_same_keys(void **state)
@@ -154,7 +155,8 @@ static void regions_are_read(void **state)
     gives("{\"services\": [{\"name\": \"a\", \"address\": \"1.1.1.1\", \"port\": 1, \"region\": \"EU-1\","
           " \"region_addresses\": {\"office\": \"203.0.113.7\", \"us\": \"203.0.113.8\"}},\n"
           "{\"name\": \"b\", \"address\": \"1.1.1.1\", \"port\": 1, \"locality\": {\"region\": \"us\"}}]}",
-          "1: a 1-1-1-1-1 1.1.1.1 1 w1 p0 in eu-1 office=203.0.113.7 us=203.0.113.8\n2: b 1-1-1-1-1 1.1.1.1 1 w1 p0 in us\n");
+          "1: a 1-1-1-1-1 1.1.1.1 1 w1 p0 in eu-1 office=203.0.113.7 us=203.0.113.8\n2: b 1-1-1-1-1 1.1.1.1 1 w1 p0 in "
+          "us\n");
 }
 
 static void lists_by_name_are_read(void **state)
@@ -233,8 +235,7 @@ static void text_that_is_no_json(void **state)
 {
     refuses("", "web.json:1: this is not JSON: '[' or '{' expected near end of file");
     refuses("{\n\"service\": {\n\"name\": }", "web.json:3: this is not JSON: unexpected token near '}'");
-    refuses("{\"service\": {\"name\": \"a\",\n\"name\": \"b\"}}",
-            "web.json:2: duplicate object key near '\"name\"'");
+    refuses("{\"service\": {\"name\": \"a\",\n\"name\": \"b\"}}", "web.json:2: duplicate object key near '\"name\"'");
     refuses("[1]", "web.json:1: {\"service\": {...}} or {\"services\": ...} is expected");
     refuses("{}\n{}", "web.json:2: this is not JSON: end of file expected near '{'");
 }
@@ -285,7 +286,8 @@ static void instances_that_are_wrong(void **state)
     refuses("{\"service\": {\"name\": \"a\", \"address\": \"1.1.1.1\", \"port\": 1.5}}",
             "web.json:1: service.port: a whole number is expected");
     refuses("{\"service\": {\"name\": \"a\", \"port\": 1,\n\"address\": \"10.0\"}}",
-            "web.json:2: service.address: address \"10.0\": an IPv4 address, an IPv6 address, both as v4,v6, or the name of a host is "
+            "web.json:2: service.address: address \"10.0\": an IPv4 address, an IPv6 address, both as v4,v6, or the "
+            "name of a host is "
             "expected");
     refuses(ONE("\"id\": \"a:1\""),
             "web.json:3: services[0].id: id \"a:1\": an id is 1 to 63 letters, digits and hyphens, "
@@ -314,12 +316,14 @@ static void instances_that_are_wrong(void **state)
     refuses(ONE("\"region\": \"a\", \"locality\": {\n\"region\": \"a\"}"),
             "web.json:4: services[0].locality.region: the region is given twice, by \"region\" and by \"locality\"");
     refuses(ONE("\"locality\": \"a\""), "web.json:3: services[0].locality: {\"region\": \"NAME\"} is expected");
-    refuses(ONE("\"region\": \"a b\", \"tags\": [\"x\"]"),
-            "web.json:3: services[0].region: region \"a b\": a name is 1 to 63 letters, digits, '-', '_' and '.', beginning and "
-            "ending with a letter or digit");
-    refuses(ONE("\"region_addresses\": []"), "web.json:3: services[0].region_addresses: {\"REGION\": \"ADDRESS\"} is expected");
+    refuses(ONE("\"region\": \"a b\", \"tags\": [\"x\"]"), "web.json:3: services[0].region: region \"a b\": a name is "
+                                                           "1 to 63 letters, digits, '-', '_' and '.', beginning and "
+                                                           "ending with a letter or digit");
+    refuses(ONE("\"region_addresses\": []"),
+            "web.json:3: services[0].region_addresses: {\"REGION\": \"ADDRESS\"} is expected");
     refuses(ONE("\"region_addresses\": {\"a\": \"1.1.1.2\",\n\"b\": \"db.example.com\"}"),
-            "web.json:4: services[0].region_addresses.b: address \"db.example.com\" for region \"b\": an address is expected, no "
+            "web.json:4: services[0].region_addresses.b: address \"db.example.com\" for region \"b\": an address is "
+            "expected, no "
             "name of a host");
     refuses(ONE("\"lease\": \"soon\""),
             "web.json:3: services[0].lease: \"soon\" is no duration; \"500ms\", \"10s\" or \"1m30s\" are some");

@@ -1,5 +1,5 @@
-/* The plan of spilling over: what it does in worlds that a person can compute, and its promise in thousands of random ones:
- * rows are whole, nobody is sent where nothing is served, and no region is loaded beyond the bound. */
+/* The plan of spilling over: what it does in worlds that a person can compute, and its promise in thousands of random
+ * ones: rows are whole, nobody is sent where nothing is served, and no region is loaded beyond the bound. */
 #include "engine/spill.h"
 
 #include <stdarg.h>
@@ -11,7 +11,7 @@
 
 #include "base/rng.h"
 
-#define COUNT(a) (sizeof(a) / sizeof((a)[0]))
+#define COUNT(a)  (sizeof(a) / sizeof((a)[0]))
 #define THRESHOLD 70
 
 static void expect_plan(const struct spill_region *regions, size_t n, const uint8_t *wanted)
@@ -83,7 +83,8 @@ struct world {
 
 static uint64_t random_weight(struct rng *rng)
 {
-    return rng_u64(rng) >> (64 - 1 - rng_below(rng, rng_below(rng, 8) == 0 ? 40 : 12)); /* all sizes, seldom enormous ones */
+    /* all sizes, seldom enormous ones */
+    return rng_u64(rng) >> (64 - 1 - rng_below(rng, rng_below(rng, 8) == 0 ? 40 : 12));
 }
 
 static void make_world(struct world *w, struct rng *rng)
@@ -93,13 +94,14 @@ static void make_world(struct world *w, struct rng *rng)
     for (size_t i = 0; i < w->n; i++) {
         struct spill_region *r = &w->regions[i];
         r->expected = rng_below(rng, 8) == 0 ? 0 : random_weight(rng);
-        r->healthy = rng_below(rng, 3) == 0 ? r->expected
+        r->healthy = rng_below(rng, 3) == 0   ? r->expected
                      : rng_below(rng, 4) == 0 ? 0
                                               : r->expected * rng_below(rng, 101) / 100;
         r->near = w->near[i];
         r->n_near = rng_below(rng, COUNT(w->near[i]) + 1);
         for (size_t k = 0; k < r->n_near; k++)
-            w->near[i][k] = (uint8_t)rng_below(rng, (uint32_t)w->n); /* itself and repeated ones, too: they do no harm */
+            /* itself and repeated ones, too: they do no harm */
+            w->near[i][k] = (uint8_t)rng_below(rng, (uint32_t)w->n);
     }
 }
 

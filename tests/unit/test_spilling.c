@@ -19,8 +19,9 @@ static char told[256];
 static void on_spill(void *arg, const struct service *s, size_t region, const struct publish_shares *now)
 {
     size_t len = strlen(told);
-    snprintf(told + len, sizeof(told) - len, "%s of %s %s, %u of %u are served, %u%% at home\n", publish_region_name(scene.publisher, region),
-             s->name, publish_is_spilling(s, region) ? "spills" : "is well", (unsigned)now->served[region],
+    snprintf(told + len, sizeof(told) - len, "%s of %s %s, %u of %u are served, %u%% at home\n",
+             publish_region_name(scene.publisher, region), s->name,
+             publish_is_spilling(s, region) ? "spills" : "is well", (unsigned)now->served[region],
              (unsigned)now->expected[region], spill_percent(now->shares[region * now->n + region]));
 }
 
@@ -46,7 +47,8 @@ static void begin(void)
     memset(regions, 0, sizeof(regions));
     for (int r = 0; r < 2; r++) {
         strcpy(regions[r].name, r == EU ? "eu" : "us");
-        regions[r].subnets[regions[r].n_subnets++] = (struct config_network){.address = {10, (uint8_t)(r + 1)}, .prefix_len = 16};
+        regions[r].subnets[regions[r].n_subnets++] =
+            (struct config_network){.address = {10, (uint8_t)(r + 1)}, .prefix_len = 16};
     }
     scene_init(&scene, &(struct scene_options){.regions = {.regions = regions, .n = 2, .threshold = 70}});
     for (unsigned i = 0; i < 20; i++) {
@@ -140,7 +142,8 @@ static void a_reload_with_other_regions_begins_anew(void **state)
     report(0, 6, CHECK_CRITICAL);
     wait(SPILL_TELL_MS);
     told[0] = '\0';
-    assert_int_equal(scene_configure(&scene, &(struct scene_options){.regions = {.regions = &only, .n = 1, .threshold = 70}}), 0);
+    assert_int_equal(
+        scene_configure(&scene, &(struct scene_options){.regions = {.regions = &only, .n = 1, .threshold = 70}}), 0);
     assert_int_equal(publish_spilling(scene.publisher, EU), 0);
     wait(SPILL_TELL_MS);
     assert_string_equal(told, "");

@@ -1,5 +1,5 @@
-/* What is particular to the store in a file: the many ways in which a file can be wrong, what a restart learns from it, and a
- * disk that fails while the server runs. What every store does is in tests/conformance. */
+/* What is particular to the store in a file: the many ways in which a file can be wrong, what a restart learns from it,
+ * and a disk that fails while the server runs. What every store does is in tests/conformance. */
 #include "config.h" /* _GNU_SOURCE */
 
 #include <stdarg.h>
@@ -108,7 +108,8 @@ static struct description *describe(const char *id)
 {
     static const struct description_limits limits = {.tags = 1, .meta = 1, .ports = 1, .checks = 1, .meta_bytes = 100};
     static const char *const checks[] = {"ttl 15s"};
-    struct description_input in = {.id = id, .address = "10.0.0.1", .port = "80", .lease_ms = 30000, .checks = checks, .n_checks = 1};
+    struct description_input in = {
+        .id = id, .address = "10.0.0.1", .port = "80", .lease_ms = 30000, .checks = checks, .n_checks = 1};
     struct description *d;
     assert_int_equal(description_new(&in, &limits, &d, NULL), 0);
     return d;
@@ -117,8 +118,13 @@ static struct description *describe(const char *id)
 static void submit_put(struct fixture *f, const char *service, const char *id)
 {
     struct description *d = describe(id);
-    struct store_op op = {.ticket = ++f->ticket, .kind = STORE_PUT, .service = service, .id = id, .desc = d,
-                          .state = STATE_PASSING, .revision = UINT64_C(1) << 60};
+    struct store_op op = {.ticket = ++f->ticket,
+                          .kind = STORE_PUT,
+                          .service = service,
+                          .id = id,
+                          .desc = d,
+                          .state = STATE_PASSING,
+                          .revision = UINT64_C(1) << 60};
     assert_int_equal(store_sqlite.submit(f->store, &op), 0);
     description_unref(d);
 }
@@ -207,8 +213,8 @@ static void write_file(struct fixture *f, const char *bytes, size_t len)
 
 static void test_no_database(void **state)
 {
-    static const char text[] =
-        "[server]\nworkers = 1\n# a configuration, and long enough to have a header of 100 bytes if it were one ........\n";
+    static const char text[] = "[server]\nworkers = 1\n# a configuration, and long enough to have a header of 100 "
+                               "bytes if it were one ........\n";
     struct fixture *f = *state;
     write_file(f, text, sizeof(text) - 1);
     refuse_open(f, ERR_FORMAT, "no SQLite database");
@@ -349,8 +355,8 @@ static void test_rows_that_are_wrong(void **state)
     static const struct {
         const char *sql, *word;
     } rows[] = {
-        {"UPDATE instance SET address = '10.0.0'",
-         "\"a\" of \"web\": address \"10.0.0\": an IPv4 address, an IPv6 address, both as v4,v6, or the name of a host is expected"},
+        {"UPDATE instance SET address = '10.0.0'", "\"a\" of \"web\": address \"10.0.0\": an IPv4 address, an IPv6 "
+                                                   "address, both as v4,v6, or the name of a host is expected"},
         {"UPDATE instance SET address = '10.0.0.1', port = 70000", "port \"70000\""},
         {"UPDATE instance SET port = 80, weight = 70000", "WEIGHT"},
         {"UPDATE instance SET weight = 1, state = 'fine'", "state \"fine\" is none"},
@@ -393,7 +399,8 @@ static void test_names_are_equal_as_ours_are(void **state)
     struct seen s = load(f);
     assert_string_equal(s.services, "user-service other ");
     assert_string_equal(s.ids, "a-1 b "); /* in order of registration, which a replacement keeps */
-    struct store_op op = {.ticket = ++f->ticket, .kind = STORE_DELETE, .service = "USER_SERVICE", .id = "A-1", .hold_ms = 60000};
+    struct store_op op = {
+        .ticket = ++f->ticket, .kind = STORE_DELETE, .service = "USER_SERVICE", .id = "A-1", .hold_ms = 60000};
     assert_int_equal(store_sqlite.submit(f->store, &op), 0);
     assert_true(outcome(f));
     assert_string_equal(load(f).services, "other USER_SERVICE ");
@@ -423,7 +430,8 @@ static int count_rows(struct fixture *f, const char *query)
     return n;
 }
 
-/* Who never comes back would leave a row for ever. How many are over and still there depends on when the store last looked. */
+/* Who never comes back would leave a row for ever. How many are over and still there depends on when the store last
+ * looked. */
 static void test_holds_do_not_gather(void **state)
 {
     struct fixture *f = *state;
@@ -431,7 +439,8 @@ static void test_holds_do_not_gather(void **state)
     open_store(f);
     for (unsigned n = 0; n < 3000; n++) {
         snprintf(id, sizeof(id), "id-%u", n);
-        struct store_op op = {.ticket = ++f->ticket, .kind = STORE_DELETE, .service = "web", .id = id, .hold_ms = n == 7 ? 3600000 : 1};
+        struct store_op op = {
+            .ticket = ++f->ticket, .kind = STORE_DELETE, .service = "web", .id = id, .hold_ms = n == 7 ? 3600000 : 1};
         assert_int_equal(store_sqlite.submit(f->store, &op), 0);
     }
     for (unsigned n = 0; n < 3000; n++)
@@ -491,7 +500,7 @@ static void test_revisions_never_go_back(void **state)
     open_store(f);
     uint64_t first = store_sqlite.revision(f->store);
     assert_true(first > UINT64_C(1700000000000000)); /* a new file begins with the clock */
-    assert_true(put(f, "web", "a")); /* told of revision 2^60 */
+    assert_true(put(f, "web", "a"));                 /* told of revision 2^60 */
     close_store(f);
     open_store(f);
     assert_true(store_sqlite.revision(f->store) > UINT64_C(1) << 60);
@@ -533,7 +542,8 @@ static void test_a_write_that_fails_in_a_group(void **state)
 {
     struct fixture *f = *state;
     make_good_file(f);
-    sql(f, "CREATE TRIGGER no BEFORE INSERT ON instance WHEN new.id = 'bad' BEGIN SELECT raise(ABORT, 'not this one'); END");
+    sql(f, "CREATE TRIGGER no BEFORE INSERT ON instance WHEN new.id = 'bad' BEGIN SELECT raise(ABORT, 'not this one'); "
+           "END");
     open_store(f);
     submit_put(f, "web", "b");
     submit_put(f, "web", "bad");
@@ -562,7 +572,8 @@ static void test_a_value_in_a_group_that_fails(void **state)
 {
     struct fixture *f = *state;
     make_good_file(f);
-    sql(f, "CREATE TRIGGER no BEFORE INSERT ON instance WHEN new.id = 'bad' BEGIN SELECT raise(ABORT, 'not this one'); END");
+    sql(f, "CREATE TRIGGER no BEFORE INSERT ON instance WHEN new.id = 'bad' BEGIN SELECT raise(ABORT, 'not this one'); "
+           "END");
     open_store(f);
     assert_int_equal(store_sqlite.keep(f->store, "mail", "x", 1), 0);
     submit_put(f, "web", "bad");

@@ -186,7 +186,8 @@ static void who_does_not_read_holds_little(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test_setup_teardown(forwarded_answers_that_are_not_taken_come_before_a_name_is_built, setup, teardown),
+        cmocka_unit_test_setup_teardown(forwarded_answers_that_are_not_taken_come_before_a_name_is_built, setup,
+                                        teardown),
         cmocka_unit_test_setup_teardown(a_connection_ends_after_what_waits, setup, teardown),
         cmocka_unit_test_setup_teardown(who_does_not_read_holds_little, setup, teardown),
     };

@@ -1,4 +1,5 @@
-/* WATCH and SUBSCRIBE: snapshots, streams, resumption, what is lost and how that is told; and the history behind them. */
+/* WATCH and SUBSCRIBE: snapshots, streams, resumption, what is lost and how that is told; and the history behind
+ * them. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stdio.h>
@@ -26,23 +27,23 @@ static int teardown(void **state)
 
 #define expect(text, reply) assert_string_equal(protocol_say(&w, text), reply)
 
-#define FRAME(type, revision, kind, service, id, old, new)                                                                       \
+#define FRAME(type, revision, kind, service, id, old, new)                                                             \
     "*10\r\n" type revision kind service id old new "$8\r\n10.0.0.5\r\n:80\r\n:1700000000000000\r\n"
-#define SNAPSHOT "$8\r\nsnapshot\r\n"
-#define CHANGE "$6\r\nchange\r\n"
-#define PRESENT "$7\r\npresent\r\n"
-#define REGISTERED "$10\r\nregistered\r\n"
-#define DEREGISTERED "$12\r\nderegistered\r\n"
-#define NONE "$4\r\nnone\r\n"
-#define PASSING "$7\r\npassing\r\n"
+#define SNAPSHOT            "$8\r\nsnapshot\r\n"
+#define CHANGE              "$6\r\nchange\r\n"
+#define PRESENT             "$7\r\npresent\r\n"
+#define REGISTERED          "$10\r\nregistered\r\n"
+#define DEREGISTERED        "$12\r\nderegistered\r\n"
+#define NONE                "$4\r\nnone\r\n"
+#define PASSING             "$7\r\npassing\r\n"
 #define REPLY(id, revision) "*3\r\n$1\r\n" id "\r\n:30\r\n:" revision "\r\n"
 
 static void a_watch_begins_with_a_snapshot(void **state)
 {
     expect("REGISTER web 10.0.0.5 80 ID a\nREGISTER db 10.0.0.5 80 ID b\n", REPLY("a", "1001") REPLY("b", "1002"));
     expect("WATCH\n", "+OK\r\n" FRAME(SNAPSHOT, ":1001\r\n", PRESENT, "$3\r\nweb\r\n", "$1\r\na\r\n", NONE, PASSING)
-                          FRAME(SNAPSHOT, ":1002\r\n", PRESENT, "$2\r\ndb\r\n", "$1\r\nb\r\n", NONE, PASSING)
-                      "*2\r\n$4\r\nlive\r\n:1002\r\n");
+                          FRAME(SNAPSHOT, ":1002\r\n", PRESENT, "$2\r\ndb\r\n", "$1\r\nb\r\n", NONE,
+                                PASSING) "*2\r\n$4\r\nlive\r\n:1002\r\n");
     expect("REGISTER web 10.0.0.5 80 ID c\n",
            REPLY("c", "1003") FRAME(CHANGE, ":1003\r\n", REGISTERED, "$3\r\nweb\r\n", "$1\r\nc\r\n", NONE, PASSING));
     expect("RENEW web c\n", ":30\r\n");
@@ -53,9 +54,8 @@ static void a_watch_begins_with_a_snapshot(void **state)
 static void a_watch_of_one_service_sees_only_that(void **state)
 {
     expect("REGISTER my_web 10.0.0.5 80 ID a\nREGISTER db 10.0.0.5 80 ID b\n", REPLY("a", "1001") REPLY("b", "1002"));
-    expect("WATCH MY-WEB\n",
-           "+OK\r\n" FRAME(SNAPSHOT, ":1001\r\n", PRESENT, "$6\r\nmy_web\r\n", "$1\r\na\r\n", NONE, PASSING)
-           "*2\r\n$4\r\nlive\r\n:1002\r\n");
+    expect("WATCH MY-WEB\n", "+OK\r\n" FRAME(SNAPSHOT, ":1001\r\n", PRESENT, "$6\r\nmy_web\r\n", "$1\r\na\r\n", NONE,
+                                             PASSING) "*2\r\n$4\r\nlive\r\n:1002\r\n");
     expect("DEREGISTER db b\n", ":1\r\n");
     expect("DEREGISTER my-web a\n",
            ":1\r\n" FRAME(CHANGE, ":1004\r\n", DEREGISTERED, "$6\r\nmy_web\r\n", "$1\r\na\r\n", PASSING, NONE));
@@ -65,21 +65,21 @@ static void a_watch_of_one_service_sees_only_that(void **state)
 static void a_watch_resumes_where_it_was(void **state)
 {
     expect("REGISTER web 10.0.0.5 80 ID a\nREGISTER web 10.0.0.5 80 ID b\n", REPLY("a", "1001") REPLY("b", "1002"));
-    expect("WATCH FROM 1001\n",
-           "+OK\r\n" FRAME(CHANGE, ":1002\r\n", REGISTERED, "$3\r\nweb\r\n", "$1\r\nb\r\n", NONE, PASSING)
-           "*2\r\n$4\r\nlive\r\n:1002\r\n");
+    expect("WATCH FROM 1001\n", "+OK\r\n" FRAME(CHANGE, ":1002\r\n", REGISTERED, "$3\r\nweb\r\n", "$1\r\nb\r\n", NONE,
+                                                PASSING) "*2\r\n$4\r\nlive\r\n:1002\r\n");
     expect("WATCH web FROM 1002\n", "+OK\r\n*2\r\n$4\r\nlive\r\n:1002\r\n");
     expect("WATCH web FROM 1000\n",
            "+OK\r\n" FRAME(CHANGE, ":1001\r\n", REGISTERED, "$3\r\nweb\r\n", "$1\r\na\r\n", NONE, PASSING)
-           FRAME(CHANGE, ":1002\r\n", REGISTERED, "$3\r\nweb\r\n", "$1\r\nb\r\n", NONE, PASSING) "*2\r\n$4\r\nlive\r\n:1002\r\n");
+               FRAME(CHANGE, ":1002\r\n", REGISTERED, "$3\r\nweb\r\n", "$1\r\nb\r\n", NONE,
+                     PASSING) "*2\r\n$4\r\nlive\r\n:1002\r\n");
 }
 
 /* A revision that is older than the history, or of another life of the server. */
 static void a_watch_that_cannot_resume_gets_a_snapshot(void **state)
 {
     expect("REGISTER web 10.0.0.5 80 ID a\n", REPLY("a", "1001"));
-    const char *snapshot = "+OK\r\n" FRAME(SNAPSHOT, ":1001\r\n", PRESENT, "$3\r\nweb\r\n", "$1\r\na\r\n", NONE, PASSING)
-        "*2\r\n$4\r\nlive\r\n:1001\r\n";
+    const char *snapshot = "+OK\r\n" FRAME(SNAPSHOT, ":1001\r\n", PRESENT, "$3\r\nweb\r\n", "$1\r\na\r\n", NONE,
+                                           PASSING) "*2\r\n$4\r\nlive\r\n:1001\r\n";
     expect("WATCH FROM 999\n", snapshot);
     expect("WATCH FROM 1002\n", snapshot);
     expect("WATCH FROM 1001\n", "+OK\r\n*2\r\n$4\r\nlive\r\n:1001\r\n");
@@ -88,7 +88,8 @@ static void a_watch_that_cannot_resume_gets_a_snapshot(void **state)
 /* What EVENTS shows, as it happens; from the number of an event on. */
 static void a_watch_of_events(void **state)
 {
-    (void)protocol_say(&w, "REGISTER web 10.0.0.5 80 ID a CHECK \"ttl 15s\"\nREPORT web a PASSING\nREPORT web a CRITICAL\n");
+    (void)protocol_say(
+        &w, "REGISTER web 10.0.0.5 80 ID a CHECK \"ttl 15s\"\nREPORT web a PASSING\nREPORT web a CRITICAL\n");
     const char *frames = protocol_say(&w, "WATCH * EVENTS\n");
     assert_ptr_equal(strstr(frames, "+OK\r\n*3\r\n$5\r\nevent\r\n:2006\r\n*20\r\n"), frames);
     assert_non_null(strstr(frames, "$5\r\nevent\r\n:2007\r\n"));
@@ -112,17 +113,20 @@ static void resp3_pushes(void **state)
     expect("PING\n", "+PONG\r\n");
 }
 
-#define JSON_A                                                                                                                    \
-    "{\"revision\":1001,\"kind\":\"registered\",\"service\":\"web\",\"id\":\"a\",\"old\":\"none\",\"new\":\"passing\","             \
+#define JSON_A                                                                                                         \
+    "{\"revision\":1001,\"kind\":\"registered\",\"service\":\"web\",\"id\":\"a\",\"old\":\"none\",\"new\":"            \
+    "\"passing\","                                                                                                     \
     "\"address\":\"10.0.0.5\",\"port\":80,\"time_us\":1700000000000000}"
 
 static void messages_as_redis_has_them(void **state)
 {
-    expect("SUBSCRIBE web *\n", "*3\r\n$9\r\nsubscribe\r\n$3\r\nweb\r\n:1\r\n*3\r\n$9\r\nsubscribe\r\n$1\r\n*\r\n:2\r\n");
+    expect("SUBSCRIBE web *\n",
+           "*3\r\n$9\r\nsubscribe\r\n$3\r\nweb\r\n:1\r\n*3\r\n$9\r\nsubscribe\r\n$1\r\n*\r\n:2\r\n");
     expect("PSUBSCRIBE w*\n", "*3\r\n$10\r\npsubscribe\r\n$2\r\nw*\r\n:3\r\n");
     expect("SUBSCRIBE web\n", "*3\r\n$9\r\nsubscribe\r\n$3\r\nweb\r\n:3\r\n");
     expect("REGISTER web 10.0.0.5 80 ID a\n",
-           REPLY("a", "1001") "*3\r\n$7\r\nmessage\r\n$3\r\nweb\r\n$149\r\n" JSON_A "\r\n*3\r\n$7\r\nmessage\r\n$1\r\n*\r\n$149\r\n" JSON_A
+           REPLY("a", "1001") "*3\r\n$7\r\nmessage\r\n$3\r\nweb\r\n$149\r\n" JSON_A
+                              "\r\n*3\r\n$7\r\nmessage\r\n$1\r\n*\r\n$149\r\n" JSON_A
                               "\r\n*4\r\n$8\r\npmessage\r\n$2\r\nw*\r\n$3\r\nweb\r\n$149\r\n" JSON_A "\r\n");
     expect("PING\nPING x\n", "*2\r\n$4\r\npong\r\n$0\r\n\r\n*2\r\n$4\r\npong\r\n$1\r\nx\r\n");
     expect("WATCH\n", "-BADARG this connection has subscriptions: WATCH on another one, or UNSUBSCRIBE first\r\n");
@@ -242,8 +246,9 @@ static void a_reader_that_the_history_overtakes_is_told(void **state)
 
 static struct effect change_of(struct service *s, struct instance *i, uint64_t revision)
 {
-    return (struct effect){.type = EFFECT_CHANGE,
-                           .u.change = {.kind = CHANGE_STATE, .service = s, .instance = i, .new_desc = i->desc, .revision = revision}};
+    return (struct effect){
+        .type = EFFECT_CHANGE,
+        .u.change = {.kind = CHANGE_STATE, .service = s, .instance = i, .new_desc = i->desc, .revision = revision}};
 }
 
 static void the_history_keeps_the_newest(void **state)
