@@ -1,7 +1,7 @@
 ACLOCAL_AMFLAGS = -I m4
 
 ARFLAGS = cr
-AM_CPPFLAGS = -I$(top_srcdir)/src
+AM_CPPFLAGS = -I$(top_srcdir)/src -DROLLCALL_CONFIG='"$(sysconfdir)/rollcall/rollcalld.conf"'
 AM_CFLAGS = -std=gnu11 $(RC_WARN) $(RC_SANITIZE) -fno-strict-aliasing -pthread $(LDNS_CFLAGS) $(INIH_CFLAGS) $(CURL_CFLAGS) $(JANSSON_CFLAGS) \
 	$(SQLITE_CFLAGS) $(NGHTTP2_CFLAGS) $(OPENSSL_CFLAGS) $(PROTOBUF_C_CFLAGS) $(CARES_CFLAGS) $(MICROHTTPD_CFLAGS) $(GNUTLS_CFLAGS) \
 	$(SECCOMP_CFLAGS)
@@ -18,44 +18,49 @@ EXTRA_PROGRAMS =
 dist_man_MANS =
 dist_check_SCRIPTS =
 TESTS =
-EXTRA_DIST = LICENSE README.md
+EXTRA_DIST = LICENSE README.md zones/service.local.zone
 CLEANFILES =
 BUILT_SOURCES =
 
-# One convenience library per layer, listed from the bottom. A program links the layers it may use, so an
-# upward call does not link in the unit tests (tests/layers checks the includes, too).
+# One directory per feature, in dependency order (tests/layers enforces it).
 include src/base/Makefile.inc
 include src/dns/Makefile.inc
 include src/registry/Makefile.inc
-include src/cluster/Makefile.inc
 include src/config/Makefile.inc
-include src/engine/Makefile.inc
+include src/sys/Makefile.inc
+include src/net/Makefile.inc
+include src/etcd/Makefile.inc
+include src/store/Makefile.inc
+include src/answer/Makefile.inc
+include src/publish/Makefile.inc
+include src/resolver/Makefile.inc
+include src/forward/Makefile.inc
+include src/health/Makefile.inc
+include src/core/Makefile.inc
+include src/nameserver/Makefile.inc
+include src/notify/Makefile.inc
+include src/protocol/Makefile.inc
+include src/cluster/Makefile.inc
+include src/servicefile/Makefile.inc
+include src/etcdsync/Makefile.inc
 include src/http/Makefile.inc
-include src/io/Makefile.inc
-include src/app/Makefile.inc
+include src/daemon/Makefile.inc
 include src/cli/Makefile.inc
 
-BASE_LIBS = libbase.a
-DNS_LIBS = libdns.a $(BASE_LIBS) $(LDNS_LIBS)
-REGISTRY_LIBS = libregistry.a $(DNS_LIBS)
-CLUSTER_LIBS = libcluster.a $(REGISTRY_LIBS)
-CONFIG_LIBS = libconfig.a $(CLUSTER_LIBS) $(INIH_LIBS) $(JANSSON_LIBS)
-ENGINE_LIBS = libengine.a $(CONFIG_LIBS)
-HTTP_LIBS = libhttp.a $(ENGINE_LIBS)
-IO_LIBS = libio.a libproto.a $(HTTP_LIBS) $(CURL_LIBS) $(CARES_LIBS) $(SQLITE_LIBS) $(NGHTTP2_LIBS) $(OPENSSL_LIBS) $(PROTOBUF_C_LIBS) \
-	$(MICROHTTPD_LIBS) $(GNUTLS_LIBS) $(EV_LIBS) $(SECCOMP_LIBS)
+# Link order: a library precedes the libraries that it uses.
+PURE_LIBS = libhttp.a libetcdsync.a libservicefile.a libcluster.a libprotocol.a libnotify.a libcore.a \
+	libhealth.a libforward.a libresolver.a libpublish.a libanswer.a libstore.a libetcd.a libconfig.a libregistry.a \
+	libdns.a libbase.a $(LDNS_LIBS) $(INIH_LIBS) $(JANSSON_LIBS)
+IO_LIBS = libhttp_io.a libetcdsync_io.a libservicefile_io.a libcluster_io.a libprotocol_io.a libnotify_io.a \
+	libnameserver.a libcore_io.a libhealth_io.a libhealth_proto.a libforward_io.a libresolver_io.a libpublish_io.a \
+	libstore_io.a libetcd_io.a libetcd_proto.a libnet.a libsys.a $(PURE_LIBS) $(CURL_LIBS) $(CARES_LIBS) \
+	$(SQLITE_LIBS) $(NGHTTP2_LIBS) $(OPENSSL_LIBS) $(PROTOBUF_C_LIBS) $(MICROHTTPD_LIBS) $(GNUTLS_LIBS) $(EV_LIBS) \
+	$(SECCOMP_LIBS)
 
+include tests/lib/Makefile.inc
 if TESTS_ON
 include tests/system/Makefile.inc
-include tests/unit/base.inc
-include tests/unit/dns.inc
-include tests/unit/registry.inc
-include tests/unit/cluster.inc
-include tests/unit/cli.inc
-include tests/unit/config.inc
-include tests/unit/engine.inc
-include tests/unit/http.inc
-include tests/unit/io.inc
+include tests/unit/Makefile.inc
 include tests/sim/Makefile.inc
 include tests/conformance/Makefile.inc
 include tests/fuzz/Makefile.inc

@@ -1,6 +1,7 @@
 # contrib: the newcomer's run, the whole test run, and what an administrator installs
 noinst_PROGRAMS += contrib/demo
 contrib_demo_SOURCES = contrib/demo.c
+contrib_demo_LDADD =
 
 EXTRA_DIST += \
 	.ci/run \

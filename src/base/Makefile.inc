@@ -1,5 +1,7 @@
 noinst_LIBRARIES += libbase.a
 libbase_a_SOURCES = \
+	src/base/arena.c \
+	src/base/arena.h \
 	src/base/buf.c \
 	src/base/buf.h \
 	src/base/clock.c \
@@ -22,6 +24,10 @@ libbase_a_SOURCES = \
 	src/base/must.h \
 	src/base/nearest.c \
 	src/base/nearest.h \
+	src/base/rcu.c \
+	src/base/rcu.h \
+	src/base/rcu_retire.c \
+	src/base/rcu_retire.h \
 	src/base/rng.h \
 	src/base/utf8.c \
 	src/base/utf8.h \

@@ -1,47 +1,67 @@
-# src/cli: all but main.c in a library, for the unit tests
 noinst_LIBRARIES += libcli.a
-libcli_a_CPPFLAGS = $(libapp_a_CPPFLAGS)
 libcli_a_SOURCES = \
 	src/cli/args.c \
 	src/cli/args.h \
 	src/cli/backoff.h \
-	src/cli/catalog.c \
-	src/cli/catalog.h \
 	src/cli/child.c \
 	src/cli/child.h \
 	src/cli/cli.c \
 	src/cli/cli.h \
 	src/cli/client.c \
 	src/cli/client.h \
-	src/cli/cluster_figures.c \
-	src/cli/cluster_figures.h \
-	src/cli/dns_query.c \
-	src/cli/dns_query.h \
-	src/cli/doctor.c \
-	src/cli/doctor.h \
-	src/cli/doctor_host.c \
-	src/cli/doctor_lookup.c \
-	src/cli/doctor_server.c \
-	src/cli/export.c \
-	src/cli/export.h \
-	src/cli/export_follow.c \
-	src/cli/format.h \
-	src/cli/format_balancers.c \
-	src/cli/format_hosts.c \
-	src/cli/format_prometheus.c \
-	src/cli/format_services.c \
-	src/cli/format_zone.c \
-	src/cli/formats.c \
-	src/cli/host_files.c \
-	src/cli/host_files.h \
+	src/cli/cluster_status.c \
+	src/cli/cluster_status.h \
+	src/cli/cmd/backup.c \
+	src/cli/cmd/deregister.c \
+	src/cli/cmd/doctor.c \
+	src/cli/cmd/drain.c \
+	src/cli/cmd/events.c \
+	src/cli/cmd/export.c \
+	src/cli/cmd/import.c \
+	src/cli/cmd/ls.c \
+	src/cli/cmd/notify.c \
+	src/cli/cmd/pick.c \
+	src/cli/cmd/register.c \
+	src/cli/cmd/renew.c \
+	src/cli/cmd/report.c \
+	src/cli/cmd/restore.c \
+	src/cli/cmd/run.c \
+	src/cli/cmd/silence.c \
+	src/cli/cmd/status.c \
+	src/cli/cmd/table.c \
+	src/cli/cmd/table.h \
+	src/cli/cmd/watch.c \
+	src/cli/doctor/dns_query.c \
+	src/cli/doctor/dns_query.h \
+	src/cli/doctor/doctor.c \
+	src/cli/doctor/doctor.h \
+	src/cli/doctor/host.c \
+	src/cli/doctor/host_files.c \
+	src/cli/doctor/host_files.h \
+	src/cli/doctor/lookup.c \
+	src/cli/doctor/server.c \
+	src/cli/doctor/snippet.c \
+	src/cli/doctor/snippet.h \
+	src/cli/export/catalog.c \
+	src/cli/export/catalog.h \
+	src/cli/export/export.c \
+	src/cli/export/export.h \
+	src/cli/export/follow.c \
+	src/cli/export/format.h \
+	src/cli/export/format_balancers.c \
+	src/cli/export/format_hosts.c \
+	src/cli/export/format_prometheus.c \
+	src/cli/export/format_services.c \
+	src/cli/export/format_zone.c \
+	src/cli/export/formats.c \
+	src/cli/export/output.c \
+	src/cli/export/output.h \
 	src/cli/json.c \
 	src/cli/json.h \
-	src/cli/keeper.c \
-	src/cli/keeper.h \
+	src/cli/keepalive.c \
+	src/cli/keepalive.h \
 	src/cli/origin.c \
 	src/cli/origin.h \
-	src/cli/output.c \
-	src/cli/output.h \
 	src/cli/owners.c \
 	src/cli/owners.h \
 	src/cli/registrar.c \
@@ -54,30 +74,8 @@ libcli_a_SOURCES = \
 	src/cli/screen.h \
 	src/cli/signals.c \
 	src/cli/signals.h \
-	src/cli/snippet.c \
-	src/cli/snippet.h \
 	src/cli/stream.c \
-	src/cli/stream.h \
-	src/cli/verb_backup.c \
-	src/cli/verb_deregister.c \
-	src/cli/verb_doctor.c \
-	src/cli/verb_drain.c \
-	src/cli/verb_events.c \
-	src/cli/verb_export.c \
-	src/cli/verb_import.c \
-	src/cli/verb_ls.c \
-	src/cli/verb_notify.c \
-	src/cli/verb_pick.c \
-	src/cli/verb_register.c \
-	src/cli/verb_renew.c \
-	src/cli/verb_report.c \
-	src/cli/verb_restore.c \
-	src/cli/verb_run.c \
-	src/cli/verb_silence.c \
-	src/cli/verb_status.c \
-	src/cli/verb_watch.c \
-	src/cli/verbs.c \
-	src/cli/verbs.h
+	src/cli/stream.h
 
 # What `rollcall doctor` advises is what stands in contrib/resolver.
 snippet_files = \
@@ -97,4 +95,4 @@ src/cli/snippet_files.c: src/http/embed $(snippet_files)
 
 bin_PROGRAMS += rollcall
 rollcall_SOURCES = src/cli/main.c
-rollcall_LDADD = libcli.a $(CONFIG_LIBS)
+rollcall_LDADD = libcli.a $(PURE_LIBS)

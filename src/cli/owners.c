@@ -8,7 +8,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "cli/cluster_figures.h"
+#include "cli/cluster_status.h"
 
 #define LIVE_MS 500 /* for a node to show that it lives; its list may take longer */
 

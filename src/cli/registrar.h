@@ -6,7 +6,7 @@
 #include <stddef.h>
 
 #include "cli/cli.h"
-#include "config/service_file.h"
+#include "servicefile/file.h"
 
 struct registrar {
     struct cli *cli;

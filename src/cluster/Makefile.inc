@@ -4,23 +4,30 @@ libcluster_a_SOURCES = \
 	src/cluster/audit.c \
 	src/cluster/cluster.c \
 	src/cluster/cluster.h \
-	src/cluster/copy.c \
 	src/cluster/epoch.c \
-	src/cluster/etcd.c \
-	src/cluster/etcd.h \
 	src/cluster/events.c \
 	src/cluster/fields.c \
 	src/cluster/fields.h \
+	src/cluster/freshness.c \
 	src/cluster/keys.c \
+	src/cluster/kv.c \
 	src/cluster/leader.c \
 	src/cluster/members.c \
-	src/cluster/news.c \
+	src/cluster/mirror.c \
 	src/cluster/nodes.c \
-	src/cluster/peers.h \
 	src/cluster/private.h \
 	src/cluster/record.c \
 	src/cluster/record.h \
 	src/cluster/session.c \
-	src/cluster/values.c \
-	src/cluster/view.c \
+	src/cluster/updates.c \
 	src/cluster/writes.c
+
+noinst_LIBRARIES += libcluster_io.a
+libcluster_io_a_SOURCES = \
+	src/cluster/io/info.c \
+	src/cluster/io/module.c \
+	src/cluster/io/module.h \
+	src/cluster/io/peers.c \
+	src/cluster/io/peers.h \
+	src/cluster/io/private.h \
+	src/cluster/io/reporter.c

@@ -1,5 +1,5 @@
 /* One node of a cluster: the store that several nodes share, on top of etcd. Pure: no clock, socket or thread; etcd and
- * the other nodes are tables of functions (etcd.h, peers.h), so that whole clusters run on virtual time in one process.
+ * the other nodes are tables of functions (etcd/etcd.h, protocol/peer.h), so that whole clusters run on virtual time in one process.
  *
  *     registry ──► submit: ops, gathered for a turn ──► one transaction, each op a nested one with its own compare ──► etcd
  *     registry ◄── poll: NEWS_DONE, NEWS_COPIED, in the order of etcd's revisions ◄── one watch of the whole prefix ◄───┘
@@ -29,8 +29,8 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#include "cluster/etcd.h"
-#include "cluster/peers.h"
+#include "etcd/etcd.h"
+#include "protocol/peer.h"
 #include "registry/store.h"
 
 struct cluster;

@@ -4,19 +4,19 @@
  * etcd are sent; its answers only change what they find, and wake the owner, so that there is another turn.
  *
  *     session.c   a lease of etcd's and the node key on it. The revision at which we last wrote that is the fence
- *     copy.c      all keys below our prefix at one revision, then a watch from the next one on
+ *     mirror.c      all keys below our prefix at one revision, then a watch from the next one on
  *     events.c    what each change of a key means
  *     keys.c      the revision and the owner of each instance in etcd
  *     writes.c    ops are gathered into transactions that compare the fence, and decided by their events
- *     news.c      what the registry is told, in order, and up to which revision it knows all
- *     view.c      as of when that is complete (freshness), and who waits for it (STORE_SYNC)
+ *     updates.c      what the registry is told, in order, and up to which revision it knows all
+ *     freshness.c      as of when that is complete (freshness), and who waits for it (STORE_SYNC)
  *     nodes.c     who is there, and who is asked (STORE_PASS)
  *     adopt.c     instances whose owner is gone
  *     leader.c    what only one node may do
  *     epoch.c     public revisions
  *     audit.c     whether what we know is what etcd has
  *     members.c   how etcd's members are
- *     values.c    what is kept beside the registry
+ *     kv.c    what is kept beside the registry
  *
  * The life of an op, `struct write`. Until it ends it is found by its path:
  *
@@ -294,7 +294,7 @@ struct map_node *find_named(const struct cluster *c, const struct map *m, const 
 /* "PREFIX name path" without blanks. Returns its length. */
 size_t key_name(const struct cluster *c, const char *name, const char *path, char out[KEY_MAX]);
 
-/* ── news.c ── */
+/* ── updates.c ── */
 struct item *item_new(enum store_news_kind kind, uint64_t ticket);
 void item_free(struct item *i); /* also a write; NULL is allowed */
 /* It will be told before all that is in `events`. */
@@ -341,14 +341,14 @@ void keys_free(struct cluster *c);
 int event_copied(struct cluster *c, const struct etcd_kv *kv) MUST_CHECK;
 void events_received(void *arg, const struct etcd_header *header, const struct etcd_event *events, size_t n);
 
-/* ── copy.c ── */
+/* ── mirror.c ── */
 void copy_begin(struct cluster *c);
 void copy_want(struct cluster *c, const char *why);
 bool copy_is_followed(const struct cluster *c); /* there is one, and a watch that tells of all changes since */
 void copy_watch_again(struct cluster *c);
 void copy_stop(struct cluster *c); /* the watch */
 
-/* ── view.c ── */
+/* ── freshness.c ── */
 int view_sync(struct cluster *c, const struct store_op *op) MUST_CHECK;
 void view_begin(struct cluster *c);
 void view_follow(struct cluster *c); /* more was told */
@@ -394,7 +394,7 @@ void audit_begin(struct cluster *c);
 void audit_copied(struct cluster *c, int64_t revision); /* all is known up to it */
 void members_begin(struct cluster *c);
 
-/* ── values.c ── */
+/* ── kv.c ── */
 int values_init(struct cluster *c) MUST_CHECK; /* ERR_NOMEM: only values_free may follow */
 void values_free(struct cluster *c);
 int values_keep(struct store *s, const char *key, const void *value, size_t len);

@@ -119,7 +119,7 @@ struct config_notify { /* [notify NAME]; texts are NULL where nothing is given *
     char *to[CONFIG_LIST_MAX];
     size_t n_to;
     char *from;
-    /* of mail and webhook; with a file `password` is its first line (app/inputs.c) */
+    /* of mail and webhook; with a file `password` is its first line (daemon/inputs.c) */
     char *user, *password, *password_file;
     char *secret, *secret_file; /* signs what a webhook gets; likewise */
     char *ca_file;              /* PEM; NULL: whom the system trusts */

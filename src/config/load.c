@@ -11,7 +11,7 @@
 #include <string.h>
 
 #include "config/config.h"
-#include "config/draft.h"
+#include "config/ini.h"
 #include "config/option.h"
 #include "config/verify.h"
 

@@ -4,7 +4,7 @@
 
 #include "base/err.h"
 #include "config/config.h"
-#include "config/draft.h"
+#include "config/ini.h"
 
 /* ERR_BADARG with the place of the option that breaks a rule. */
 int config_verify(const struct draft *d, const struct config *c, struct err *e) MUST_CHECK;

@@ -1,10 +1,14 @@
 noinst_LIBRARIES += libdns.a
 libdns_a_SOURCES = \
+	src/dns/cookie.c \
+	src/dns/cookie.h \
 	src/dns/message.c \
 	src/dns/message.h \
 	src/dns/name.c \
 	src/dns/name.h \
 	src/dns/proto.h \
+	src/dns/query.c \
+	src/dns/query.h \
 	src/dns/reverse.c \
 	src/dns/reverse.h \
 	src/dns/wire.h \

@@ -15,10 +15,10 @@
 #include <stddef.h>
 #include <stdint.h>
 
+#include "answer/db/db.h"
 #include "base/buf.h"
 #include "base/rng.h"
-#include "engine/answers.h"
-#include "engine/core.h"
+#include "core/core.h"
 #include "http/target.h"
 #include "registry/registry.h"
 

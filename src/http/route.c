@@ -8,7 +8,7 @@
 #include <string.h>
 
 #include "base/duration.h"
-#include "http/filter.h"
+#include "http/consul/filter.h"
 #include "http/http.h"
 #include "http/origin.h"
 #include "http/routes.h"

@@ -4,9 +4,9 @@
 
 #include "http/http.h"
 
-extern const struct http_route http_consul_routes[];  /* consul_routes.c */
-extern const struct http_route http_own_routes[];     /* own_routes.c */
+extern const struct http_route http_consul_routes[];  /* http/consul/routes.c */
+extern const struct http_route http_own_routes[];     /* http/api/routes.c */
 extern const struct http_route http_page_routes[];    /* page.c */
-extern const struct http_route http_openapi_routes[]; /* openapi.c */
+extern const struct http_route http_openapi_routes[]; /* http/api/openapi.c */
 
 #endif

@@ -1,8 +1,8 @@
 /* What all calls share, kept current while the registry changes. */
 #include <string.h>
 
+#include "http/consul/ids.h"
 #include "http/http.h"
-#include "http/ids.h"
 
 /* A copy of another node's registry comes in no order, and an index never goes back. */
 static void raise_to(uint64_t *index, uint64_t revision)

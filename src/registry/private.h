@@ -304,7 +304,7 @@ int put_prepare(struct registry *r, struct op *op, uint64_t now_ms) MUST_CHECK;
 int put_again(struct registry *r, struct op *op, uint64_t now_ms, struct effects *out) MUST_CHECK;
 void put_recall(struct registry *r, struct op *op); /* gives back what put_prepare took */
 
-/* placement.c */
+/* static.c */
 /* Replies that the file must be changed if there is one. Reserved by the caller. */
 bool placement_refuses(struct registry *r, const struct op *op, struct effects *out);
 /* Does what is due: 1, one change or one op on its way; 0, nothing; ERR_NOMEM. `spare` as for entry_settle. */
@@ -366,7 +366,7 @@ void checks_presume(struct instance_checks *checks, enum instance_state state);
 void entry_leave(struct registry *r, struct entry *e, enum change_kind kind, uint64_t now_ms, struct effects *out);
 enum change_kind leave_kind(enum op_cause cause);
 
-/* pass.c: requests in a shared registry */
+/* proxy.c: requests in a shared registry */
 /* What only a shared registry has to decide before it starts an op. 1: it is consumed; 0: it goes on as in any other.
  * ERR_NOMEM. */
 int shared_start(struct registry *r, struct op *op, uint64_t now_ms, struct effects *out) MUST_CHECK;
@@ -376,7 +376,7 @@ bool shared_over(struct registry *r, struct op *op, const struct store_news *new
 int sync_event(struct registry *r, const struct event *ev, struct effects *out) MUST_CHECK;
 void syncs_free(struct registry *r);
 
-/* copy.c: what a shared store tells by itself */
+/* replica.c: what a shared store tells by itself */
 int shared_news(struct registry *r, const struct store_news *news, uint64_t now_ms, struct effects *out) MUST_CHECK;
 void entry_own(struct entry *e, struct owner *owner);
 /* A write has this revision: before its effects are appended from `from` on; and after. */

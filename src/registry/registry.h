@@ -111,7 +111,7 @@ struct instance_checks {
     uint8_t n_holds;        /* not yet forgotten: each doubles the next one */
     uint64_t flap_ms;       /* lease clock: when all changes between served and critical will be forgotten */
     uint64_t held_until_ms; /* lease clock: end of the latest hold; 0: there was none */
-    void *health;           /* of engine/health, set by it; cleared before EFFECT_CHANGE `gone` returns */
+    void *health;           /* of health/scheduler, set by it; cleared before EFFECT_CHANGE `gone` returns */
     struct check_state states[];
 };
 
@@ -129,7 +129,7 @@ struct instance {
     uint64_t deadline_ms;
     struct instance_checks *checks; /* NULL: none, or its owner has them */
     struct owner *owner;            /* NULL: this node; else its deadline is not known here, and UINT64_MAX */
-    void *publish;                  /* of engine/publish, set by it, cleared before EFFECT_CHANGE `gone` returns */
+    void *publish;                  /* of publish/publish, set by it, cleared before EFFECT_CHANGE `gone` returns */
     struct list link;               /* in service->ordered, in order of first registration; only while registered */
     uint64_t registered_ms;         /* lease clock, first registration */
     uint64_t revision;              /* of its last change; in a shared registry that of its last write */
@@ -159,7 +159,7 @@ struct service {
     bool is_hidden;     /* a static name of the same name wins */
     bool is_guarded;    /* the guard is on: failed instances are served, too */
     uint64_t revision;  /* of the last change of any of its instances */
-    void *publish;      /* of engine/publish */
+    void *publish;      /* of publish/publish */
 };
 
 /* Is it served for what its state is? */

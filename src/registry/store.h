@@ -18,7 +18,7 @@
 #include <string.h>
 
 #include "base/err.h"
-#include "registry/kept.h"
+#include "registry/kv.h"
 
 struct description;
 struct instance_checks;

@@ -33,9 +33,9 @@
 #include <time.h>
 #include <unistd.h>
 
-#include "latency.h"
-#include "queries.h"
-#include "upstream.h"
+#include "tests/bench/latency.h"
+#include "tests/bench/queries.h"
+#include "tests/bench/upstream.h"
 
 #define SOCKETS     8 /* of a load */
 #define FRESH       8 /* letters */

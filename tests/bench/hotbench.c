@@ -10,11 +10,11 @@
 #include <string.h>
 #include <time.h>
 
-#include "../lib/scene.h"
 #include "base/must.h"
 #include "base/rng.h"
 #include "dns/wire.h"
-#include "engine/forward.h"
+#include "forward/forward.h"
+#include "tests/lib/c/scene.h"
 
 #define TYPICAL "user_service"
 

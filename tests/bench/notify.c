@@ -5,9 +5,9 @@
 #include <string.h>
 #include <time.h>
 
-#include "../lib/scene.h"
 #include "base/must.h"
-#include "engine/notify.h"
+#include "notify/notify.h"
+#include "tests/lib/c/scene.h"
 
 #define PER_SERVICE 10
 #define GIVE_UP_MS  30000

@@ -8,10 +8,10 @@
 #include <string.h>
 #include <time.h>
 
+#include "answer/answer.h"
 #include "base/must.h"
 #include "dns/wire.h"
-#include "engine/answer.h"
-#include "engine/publish_private.h"
+#include "publish/private.h"
 
 #define PER_SERVICE 10
 #define BIG         50000

@@ -1,5 +1,5 @@
 #include "config.h" /* _GNU_SOURCE */
-#include "queries.h"
+#include "tests/bench/queries.h"
 
 #include <errno.h>
 #include <stdio.h>

@@ -1,5 +1,5 @@
 #include "config.h" /* _GNU_SOURCE */
-#include "upstream.h"
+#include "tests/bench/upstream.h"
 
 #include <arpa/inet.h>
 #include <netinet/in.h>

@@ -2,9 +2,9 @@
 #include <stdlib.h>
 
 #include "base/must.h"
-#include "tests/lib/etcd_model.h"
+#include "tests/lib/fakes/etcd_model.h"
 
-#include "etcd_driver.h"
+#include "tests/conformance/etcd_driver.h"
 
 struct bench {
     struct vtime time;

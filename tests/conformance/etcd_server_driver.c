@@ -1,12 +1,12 @@
 /* test_etcd.c against a real member, by the real client. */
-#include "etcd_driver.h"
+#include "tests/conformance/etcd_driver.h"
 
 #include <ev.h>
 #include <stdlib.h>
 
 #include "base/must.h"
-#include "io/etcd_client.h"
-#include "tests/lib/etcd_members.h"
+#include "etcd/io/client.h"
+#include "tests/conformance/etcd_members.h"
 
 struct bench {
     struct ev_loop *loop;

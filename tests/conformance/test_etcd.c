@@ -10,7 +10,7 @@
 #include <string.h>
 #include <cmocka.h>
 
-#include "etcd_driver.h"
+#include "tests/conformance/etcd_driver.h"
 
 #define WAIT_MS  10000 /* most that anything may take */
 #define CALL_MS  5000

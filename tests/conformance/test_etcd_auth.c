@@ -11,9 +11,9 @@
 #include <cmocka.h>
 
 #include "base/clock.h"
-#include "tests/lib/certificates.h"
-#include "tests/lib/etcd_admin.h"
-#include "tests/lib/etcd_bench.h"
+#include "tests/conformance/certificates.h"
+#include "tests/conformance/etcd_admin.h"
+#include "tests/conformance/etcd_bench.h"
 
 static struct certificates *certs;
 

@@ -1,5 +1,5 @@
 /* The etcd client when members die, stop, restart, lose their majority: against a real cluster of three. What the
- * client is said to do stands on top of io/etcd_client.h. */
+ * client is said to do stands on top of etcd/io/client.h. */
 #include <setjmp.h>
 #include <signal.h>
 #include <stdarg.h>
@@ -11,7 +11,7 @@
 #include <cmocka.h>
 
 #include "base/clock.h"
-#include "tests/lib/etcd_bench.h"
+#include "tests/conformance/etcd_bench.h"
 
 /* So long a member without a leader is used, as is one that is silent. */
 #define PATIENCE_MS 2500

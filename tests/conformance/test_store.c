@@ -9,10 +9,10 @@
 #include <unistd.h>
 #include <cmocka.h>
 
-#include "io/stores.h"
 #include "registry/description.h"
 #include "registry/registry.h"
-#include "tests/lib/heap.h"
+#include "store/io/backends.h"
+#include "tests/lib/c/heap.h"
 
 #define MANY      1000
 #define POLLS_MAX 100000 /* of 1 ms: a disk may have much else to do */

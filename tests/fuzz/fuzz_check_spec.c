@@ -1,6 +1,6 @@
 /* Check specs: any text is parsed or refused with a reason; what was parsed keeps to its bounds and parses again from
  * its own text as the same spec. */
-#include "harness.h"
+#include "tests/fuzz/harness.h"
 
 #include <stdlib.h>
 #include <string.h>

@@ -1,6 +1,6 @@
 /* The configuration: whatever the text, it is taken whole or refused with one line that says why; what is taken equals
  * itself. */
-#include "harness.h"
+#include "tests/fuzz/harness.h"
 
 #include <string.h>
 

@@ -1,10 +1,10 @@
 /* Answers of etcd: the first byte says to what. Whatever can be decoded is read to its last byte. */
-#include "harness.h"
+#include "tests/fuzz/harness.h"
 
 #include <string.h>
 
 #include "base/must.h"
-#include "io/etcd_message.h"
+#include "etcd/io/message.h"
 
 static volatile uint8_t sum;
 

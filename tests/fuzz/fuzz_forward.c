@@ -2,15 +2,15 @@
  * byte aside: bit 0 is TCP, bit 1 gives it the right id, bit 2 the right question; with bit 3 its names are read and
  * written anew, and with bit 4 it comes from another cluster, which may have somebody. Whatever it is, who waits gets
  * one answer, with the question that was asked; and so does who asks later, whether the packet was kept or not. */
-#include "harness.h"
+#include "tests/fuzz/harness.h"
 
 #include <stdlib.h>
 #include <string.h>
 
+#include "answer/db/failover.h"
 #include "base/must.h"
 #include "dns/wire.h"
-#include "engine/elsewhere.h"
-#include "engine/forward.h"
+#include "forward/forward.h"
 
 static const uint8_t question[] =
     "\x12\x34\1\0\0\1\0\0\0\0\0\1\3wWw\7eXample\0\0\1\0\1\0\0\x29\4\xd0\0\0\0\0\0\14\0\12\0\10"

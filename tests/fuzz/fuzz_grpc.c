@@ -1,12 +1,12 @@
 /* Bytes of a gRPC server: HTTP/2 in pieces of any size, with a call and a stream on their way. What must hold: each
  * call ends once at most, and no byte is counted as held when all are gone. The socket is never opened: the loop does
  * not run. */
-#include "harness.h"
+#include "tests/fuzz/harness.h"
 
 #include <string.h>
 
 #include "base/must.h"
-#include "io/grpc_private.h"
+#include "net/grpc_private.h"
 
 struct end {
     unsigned n;

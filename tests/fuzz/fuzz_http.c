@@ -1,15 +1,15 @@
 /* Requests over HTTP: lines "METHOD TARGET BODY", one after the other, against a real registry. What must hold: every
  * request gets a reply, what is said to be JSON is JSON, and the ids of Consul find what has them. The first byte says
  * whether tokens count. */
-#include "harness.h"
+#include "tests/fuzz/harness.h"
 
 #include <jansson.h>
 #include <stdlib.h>
 #include <string.h>
 
 #include "base/must.h"
-#include "http/ids.h"
-#include "http_world.h"
+#include "http/consul/ids.h"
+#include "tests/lib/c/http_world.h"
 
 #define TOKENS "ci 12345678 read=* write=web\neverybody - read=web\n"
 

@@ -1,5 +1,5 @@
 /* Names: text that parses prints and parses to itself; wire data that has a length prints and parses to itself. */
-#include "harness.h"
+#include "tests/fuzz/harness.h"
 
 #include <string.h>
 

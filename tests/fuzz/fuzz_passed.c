@@ -1,11 +1,11 @@
 /* Answers of another node: any bytes are an answer, too few, or none; what is read keeps to its bounds, and is read the
  * same when more follows. */
-#include "harness.h"
+#include "tests/fuzz/harness.h"
 
 #include <string.h>
 
 #include "base/must.h"
-#include "engine/passed.h"
+#include "protocol/peer_codec.h"
 
 static bool is_same(const struct passed_answer *a, const struct passed_answer *b)
 {

@@ -1,12 +1,12 @@
 /* The rollcall protocol: any bytes, in pieces of any size, against a real registry. The first byte is the size of the
  * pieces and whether a password is wanted. What must hold: as many slots for replies as requests on their way, so none
  * is owed after a turn; a closed connection says nothing more; the counts of the registry add up. */
-#include "harness.h"
+#include "tests/fuzz/harness.h"
 
 #include <string.h>
 
 #include "base/must.h"
-#include "protocol_world.h"
+#include "tests/lib/c/protocol_world.h"
 
 static void check_counts(const struct protocol_world *w)
 {

@@ -1,15 +1,15 @@
 /* A query against a published world: whatever comes in, an answer of ours is a packet that ldns can read, within its
  * limit, with the query's id; silence only for what is no query. What goes to other clusters is a sound query. First
  * byte of the input: bit 0 is TCP, bit 1 a stranger who has had his answers. */
-#include "harness.h"
+#include "tests/fuzz/harness.h"
 
 #include <ldns/ldns.h>
 #include <stdlib.h>
 #include <string.h>
 
 #include "base/must.h"
-#include "engine/question.h"
-#include "scene.h"
+#include "dns/query.h"
+#include "tests/lib/c/scene.h"
 
 static struct scene s;
 

@@ -1,6 +1,6 @@
 /* Values in etcd: any text is an instance, a held id, or refused with a reason; what is an instance is written as a
  * value that says the same. */
-#include "harness.h"
+#include "tests/fuzz/harness.h"
 
 #include <string.h>
 

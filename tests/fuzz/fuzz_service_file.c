@@ -1,11 +1,11 @@
 /* Service files: any bytes are read as a whole or refused with a place and a reason; what was read keeps its promises.
  */
-#include "harness.h"
+#include "tests/fuzz/harness.h"
 
 #include <string.h>
 
 #include "base/must.h"
-#include "config/service_file.h"
+#include "servicefile/file.h"
 
 static const struct description_limits limits = {.tags = 8, .meta = 8, .ports = 4, .checks = 4, .meta_bytes = 1024};
 

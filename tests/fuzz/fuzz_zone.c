@@ -1,5 +1,5 @@
 /* Zone files: whatever is taken is a sound zone, whose sets can be found; whatever is not is refused with its line. */
-#include "harness.h"
+#include "tests/fuzz/harness.h"
 
 #include <string.h>
 

@@ -1,7 +1,7 @@
 /* The main of a fuzz harness in `make check`: runs every file of its corpus, and every prefix of it, because parsers
  * break most often where the input stops early. The corpus of fuzz_NAME is $srcdir/tests/fuzz/corpus/NAME; files given
  * as arguments are run instead (to reproduce a crash). An empty corpus is a failure: it would test nothing. */
-#include "harness.h"
+#include "tests/fuzz/harness.h"
 
 #include <dirent.h>
 #include <stdio.h>

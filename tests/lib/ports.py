@@ -2,7 +2,7 @@
 
 What was closed a moment ago the kernel gives to whoever asks for any port. These are below those that it gives by itself, and one is
 ours until this process ends: a name in the kernel's abstract namespace tells that to the other tests, those in C too
-(tests/lib/etcd_members.c)."""
+(tests/conformance/etcd_members.c)."""
 
 import random
 import socket

@@ -46,7 +46,7 @@ class Server:
             self.write(name, text)
         if config is not None:
             self.write("rollcalld.conf", config.replace("{folder}", self.folder))
-        wanted = {"server.sandbox": "strict",  # a call that src/io/sandbox.c does not know ends the server, and its log names it
+        wanted = {"server.sandbox": "strict",  # a call that src/sys/sandbox.c does not know ends the server, and its log names it
                   "registry.lease_default": f"{LEASE_S}s"}
         if not dev:
             wanted["server.state_dir"] = self.folder

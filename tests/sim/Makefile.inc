@@ -11,35 +11,26 @@ check_PROGRAMS += $(sim_tests)
 TESTS += $(sim_tests)
 EXTRA_DIST += tests/sim/cluster tests/sim/registry
 
-tests_sim_test_registry_SOURCES = tests/sim/test_registry.c tests/lib/heap.c tests/lib/heap.h tests/lib/transcript.c \
-	tests/lib/transcript.h tests/lib/world.c tests/lib/world.h tests/lib/world_private.h tests/lib/world_shared.c
-tests_sim_test_registry_CPPFLAGS = $(AM_CPPFLAGS) -I$(top_srcdir)
-tests_sim_test_registry_LDADD = $(REGISTRY_LIBS)
+tests_sim_test_registry_SOURCES = tests/sim/test_registry.c $(heap) tests/sim/transcript.c \
+	tests/sim/transcript.h $(world)
+tests_sim_test_registry_LDADD = $(PURE_LIBS)
 tests_sim_test_registry_LDFLAGS = $(WRAP_HEAP)
 tests_sim_test_registry_random_SOURCES = tests/sim/test_registry_random.c
-tests_sim_test_registry_random_LDADD = $(REGISTRY_LIBS)
+tests_sim_test_registry_random_LDADD = $(PURE_LIBS)
 tests_sim_test_registry_shared_SOURCES = tests/sim/test_registry_shared.c tests/sim/shared_store.c tests/sim/shared_store.h
-tests_sim_test_registry_shared_LDADD = $(REGISTRY_LIBS)
+tests_sim_test_registry_shared_LDADD = $(PURE_LIBS)
 
 tests_sim_test_region_loss_SOURCES = tests/sim/test_region_loss.c $(scene)
-tests_sim_test_region_loss_CPPFLAGS = $(AM_CPPFLAGS) -I$(top_srcdir)
-tests_sim_test_region_loss_LDADD = $(ENGINE_LIBS)
+tests_sim_test_region_loss_LDADD = $(PURE_LIBS)
 
-# An etcd on virtual time: tests/lib/etcd_model.h
-etcd_model_sources = tests/lib/arena.c tests/lib/arena.h tests/lib/etcd_model.c tests/lib/etcd_model.h \
-	tests/lib/etcd_model_private.h tests/lib/etcd_model_server.c tests/lib/etcd_model_watch.c tests/lib/etcd_store.c \
-	tests/lib/etcd_store.h tests/lib/virtual_time.c tests/lib/virtual_time.h
 tests_sim_test_etcd_model_SOURCES = tests/sim/test_etcd_model.c $(etcd_model_sources)
-tests_sim_test_etcd_model_CPPFLAGS = $(AM_CPPFLAGS) -I$(top_srcdir)
-tests_sim_test_etcd_model_LDADD = libcluster.a $(BASE_LIBS) $(CMOCKA_LIBS)
+tests_sim_test_etcd_model_LDADD = $(PURE_LIBS) $(CMOCKA_LIBS)
 
-# Whole clusters: tests/lib/trial.h
-trial_sources = $(etcd_model_sources) tests/lib/node.c tests/lib/node.h tests/lib/node_peers.c tests/lib/node_store.c \
-	tests/lib/trial.c tests/lib/trial.h tests/lib/trial_faults.c tests/lib/truth.c tests/lib/truth.h tests/lib/witness.c \
-	tests/lib/witness.h
+# Whole clusters: tests/sim/trial.h
+trial_sources = $(etcd_model_sources) tests/sim/node.c tests/sim/node.h tests/sim/node_peers.c tests/sim/node_store.c \
+	tests/sim/trial.c tests/sim/trial.h tests/sim/trial_faults.c tests/sim/truth.c tests/sim/truth.h tests/sim/witness.c \
+	tests/sim/witness.h
 tests_sim_test_cluster_SOURCES = tests/sim/test_cluster.c $(trial_sources)
-tests_sim_test_cluster_CPPFLAGS = $(AM_CPPFLAGS) -I$(top_srcdir)
-tests_sim_test_cluster_LDADD = $(ENGINE_LIBS)
-tests_sim_test_cluster_story_SOURCES = tests/sim/test_cluster_story.c tests/lib/transcript.c tests/lib/transcript.h $(trial_sources)
-tests_sim_test_cluster_story_CPPFLAGS = $(AM_CPPFLAGS) -I$(top_srcdir)
-tests_sim_test_cluster_story_LDADD = $(ENGINE_LIBS)
+tests_sim_test_cluster_LDADD = $(PURE_LIBS)
+tests_sim_test_cluster_story_SOURCES = tests/sim/test_cluster_story.c tests/sim/transcript.c tests/sim/transcript.h $(trial_sources)
+tests_sim_test_cluster_story_LDADD = $(PURE_LIBS)

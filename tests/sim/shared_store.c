@@ -1,7 +1,7 @@
 /* See shared_store.h. A write of a node comes after a while, and is refused unless it rests on the newest revision. Its
  * outcome may be told as unknown: then it goes on as a ghost, which comes later or never. Every node is told the log in
  * its order. */
-#include "shared_store.h"
+#include "tests/sim/shared_store.h"
 
 #include <inttypes.h>
 #include <stdio.h>

@@ -1,6 +1,6 @@
 /* Whole clusters on virtual time: 3 to 7 nodes share an etcd, clients register, renew and read at random nodes, and
  * everything that can be late, lost, cut, stopped or killed is. All the time the promises of a cluster are checked from
- * outside (tests/lib/truth.h). At the end all is healed: what is renewed must be there, at every node, without a single
+ * outside (tests/sim/truth.h). At the end all is healed: what is renewed must be there, at every node, without a single
  * write to etcd, and what is not must be gone.
  *
  *     test_cluster                 500 seeds, and then each rule of the protocol broken: that must be noticed
@@ -13,7 +13,7 @@
 #include <string.h>
 
 #include "base/must.h"
-#include "tests/lib/trial.h"
+#include "tests/sim/trial.h"
 
 #define CHAOS   (45 * SECOND)
 #define HEALING (45 * SECOND)  /* until all is as it should be */

@@ -1,6 +1,6 @@
 /* Replays the stories of tests/sim/cluster: what a cluster of three nodes does when a node dies, when etcd is away, and
  * so on. Below each command is what happens in etcd and what clients are told, to the second; all that
- * tests/lib/truth.h checks holds, too.
+ * tests/sim/truth.h checks holds, too.
  *
  *     test_cluster_story                 every story
  *     test_cluster_story --write FILE    prints the story of FILE's commands as it happens now
@@ -19,8 +19,8 @@
 #include <string.h>
 
 #include "base/must.h"
-#include "tests/lib/transcript.h"
-#include "tests/lib/trial.h"
+#include "tests/sim/transcript.h"
+#include "tests/sim/trial.h"
 
 #define INSTANCES 3 /* of the truth's cells: those of the service web */
 

@@ -8,7 +8,7 @@
 #include <cmocka.h>
 #include <string.h>
 
-#include "tests/lib/etcd_model.h"
+#include "tests/lib/fakes/etcd_model.h"
 
 #define SEEDS  200
 #define SECOND UINT64_C(1000000)

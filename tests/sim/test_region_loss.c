@@ -14,7 +14,7 @@
 
 #include "base/rng.h"
 #include "dns/wire.h"
-#include "tests/lib/scene.h"
+#include "tests/lib/c/scene.h"
 
 #define REGIONS   3
 #define INSTANCES 6    /* of each region */

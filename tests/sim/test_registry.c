@@ -1,4 +1,4 @@
-/* Replays the transcripts of tests/sim/registry: each line that begins with "> " is a command (tests/lib/world.h), the
+/* Replays the transcripts of tests/sim/registry: each line that begins with "> " is a command (tests/lib/c/world.h), the
  * lines after it are what must happen. The text is the specification; this program only types the commands again and
  * compares.
  *
@@ -8,9 +8,9 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "tests/lib/heap.h"
-#include "tests/lib/transcript.h"
-#include "tests/lib/world.h"
+#include "tests/lib/c/heap.h"
+#include "tests/lib/c/world.h"
+#include "tests/sim/transcript.h"
 
 static void command(void *arg, const char *line)
 {

@@ -16,7 +16,7 @@
 #include <string.h>
 
 #include "base/must.h"
-#include "shared_store.h"
+#include "tests/sim/shared_store.h"
 
 #define STEPS     1500
 #define STEP_MS   150 /* at most */

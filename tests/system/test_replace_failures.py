@@ -20,7 +20,7 @@ from waiting import PATIENCE_S, lasts, sometimes, wait_until
 
 
 class Successor:
-    """Speaks as src/app/predecessor.c does."""
+    """Speaks as src/daemon/upgrade/new_process.c does."""
 
     def __init__(self, server):
         self.socket = socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET)

@@ -1,0 +1,283 @@
+/* Open addressing, as in a roster, but each word also leads to its instance, and a block grows by three fifths and not
+ * by two. Entries never move while readers may look: a removed one leaves a tombstone, and a block that gets full is
+ * copied.
+ *
+ * Thousands of instances may share one address. Side by side each of them would lengthen the search for all others, so
+ * they move to a block of their own, whose words are found by a hash of the pointer. Only the control thread goes
+ * there: to a reader the word that leads to it is one of that address like any other. */
+#include "answer/db/addr_index.h"
+
+#include <stdlib.h>
+
+#include "base/hash.h"
+#include "base/must.h"
+
+#define KEY_BITS     19 /* of a hash, less what chooses the shard */
+#define POINTER_BITS 45 /* 48, less the low ones: malloc aligns to 16 */
+#define IS_CROWD     1U /* the lowest of them, which is free */
+#define EMPTY        0
+#define TOMBSTONE    1
+#define WORDS_SPARE  64 /* larger blocks are given back when seven eighths of them are empty */
+
+_Static_assert(ADDRESSES_SHARDS == 1U << (32 - KEY_BITS), "shard and key are the whole hash");
+
+struct address_words {
+    struct retired retired;
+    uint32_t cap, n_live, n_used; /* control thread, but for cap; used counts tombstones, too */
+    _Atomic uint64_t words[];
+};
+
+/* ── words ── */
+
+static uint64_t word_of(uint32_t key, const void *to, unsigned is_crowd)
+{
+    uint64_t pointer = (uintptr_t)to;
+    must((pointer & 15) == 0 && pointer >> (POINTER_BITS + 3) == 0);
+    return (uint64_t)key << POINTER_BITS | pointer >> 3 | is_crowd;
+}
+
+static uint32_t key_of(uint64_t word)
+{
+    return (uint32_t)(word >> POINTER_BITS);
+}
+
+static void *pointer_of(uint64_t word)
+{
+    return (void *)(uintptr_t)((word & ((UINT64_C(1) << POINTER_BITS) - 1) & ~(uint64_t)IS_CROWD) << 3);
+}
+
+static uint64_t load(const _Atomic uint64_t *word)
+{
+    return atomic_load_explicit(word, memory_order_relaxed);
+}
+
+/* ── blocks ── */
+
+static uint32_t home_of(const struct address_words *b, uint32_t key)
+{
+    return (uint32_t)((uint64_t)key * b->cap >> KEY_BITS);
+}
+
+static uint32_t after(const struct address_words *b, uint32_t at)
+{
+    return at + 1 < b->cap ? at + 1 : 0;
+}
+
+/* The next word with this key from `*at` on, which begins at its home; NULL: no more. `b` may be NULL. */
+static _Atomic uint64_t *next_of(struct address_words *b, uint32_t key, uint32_t *at)
+{
+    uint64_t word;
+    while (b != NULL && (word = load(&b->words[*at])) != EMPTY) {
+        _Atomic uint64_t *found = &b->words[*at];
+        *at = after(b, *at);
+        if (word != TOMBSTONE && key_of(word) == key)
+            return found;
+    }
+    return NULL;
+}
+
+static uint32_t first_of(const struct address_words *b, uint32_t key)
+{
+    return b != NULL ? home_of(b, key) : 0;
+}
+
+/* There is an empty place or a tombstone. */
+static void place(struct address_words *b, uint64_t word)
+{
+    uint32_t at = home_of(b, key_of(word));
+    uint64_t was;
+    while ((was = load(&b->words[at])) > TOMBSTONE)
+        at = after(b, at);
+    atomic_store_explicit(&b->words[at], word, memory_order_release);
+    b->n_live++;
+    b->n_used += was == EMPTY;
+}
+
+/* In the place of `old`, which may be NULL, with room for `n` words and some more; NULL: no memory. */
+static struct address_words *copy(struct address_words *old, uint32_t n, struct retire_batch *batch)
+{
+    size_t cap = (size_t)n + (size_t)n * 3 / 5 + 1;
+    struct address_words *b = calloc(1, sizeof(*b) + cap * sizeof(b->words[0]));
+    if (b == NULL)
+        return NULL;
+    b->cap = (uint32_t)cap;
+    for (uint32_t i = 0; old != NULL && i < old->cap; i++)
+        if (load(&old->words[i]) > TOMBSTONE)
+            place(b, load(&old->words[i]));
+    if (old != NULL)
+        retire(batch, &old->retired);
+    return b;
+}
+
+/* The block itself or a copy, with room for one more; NULL: no memory. */
+static struct address_words *with_room(struct address_words *b, struct retire_batch *batch)
+{
+    if (b != NULL && 4 * ((uint64_t)b->n_used + 1) <= 3 * (uint64_t)b->cap)
+        return b;
+    return copy(b, b != NULL ? b->n_live + 1 : 1, batch);
+}
+
+/* Returns what is left: the block itself, a smaller one, or NULL. */
+static struct address_words *drop(struct address_words *b, _Atomic uint64_t *word, struct retire_batch *batch)
+{
+    atomic_store_explicit(word, TOMBSTONE, memory_order_release);
+    b->n_live--;
+    if (b->n_live == 0) {
+        retire(batch, &b->retired);
+        return NULL;
+    }
+    if (b->cap < WORDS_SPARE || 8 * (uint64_t)b->n_live > b->cap)
+        return b;
+    struct address_words *next = copy(b, b->n_live, batch);
+    return next != NULL ? next : b; /* the large one will do */
+}
+
+/* ── crowds ── */
+
+static uint64_t member_of(const struct instance *i)
+{
+    uint64_t hash = hash_mix((uintptr_t)i, HASH_C1);
+    return word_of((uint32_t)(hash >> (64 - KEY_BITS)), i, 0);
+}
+
+static _Atomic uint64_t *member_find(struct address_words *crowd, uint64_t member)
+{
+    uint32_t at = first_of(crowd, key_of(member));
+    _Atomic uint64_t *word;
+    while ((word = next_of(crowd, key_of(member), &at)) != NULL && load(word) != member)
+        ;
+    return word;
+}
+
+/* `word` leads to the crowd. */
+static int crowd_add(_Atomic uint64_t *word, const struct instance *i, struct retire_batch *batch)
+{
+    struct address_words *crowd = pointer_of(load(word));
+    uint64_t member = member_of(i);
+    if (member_find(crowd, member) != NULL)
+        return 0;
+    crowd = with_room(crowd, batch);
+    if (crowd == NULL)
+        return ERR_NOMEM;
+    place(crowd, member);
+    atomic_store_explicit(word, word_of(key_of(load(word)), crowd, IS_CROWD), memory_order_release);
+    return 0;
+}
+
+/* False: it was the last one. */
+static bool crowd_remove(_Atomic uint64_t *word, const struct instance *i, struct retire_batch *batch)
+{
+    struct address_words *crowd = pointer_of(load(word));
+    _Atomic uint64_t *member = member_find(crowd, member_of(i));
+    if (member == NULL)
+        return true;
+    crowd = drop(crowd, member, batch);
+    if (crowd != NULL)
+        atomic_store_explicit(word, word_of(key_of(load(word)), crowd, IS_CROWD), memory_order_release);
+    return crowd != NULL;
+}
+
+/* Those that were side by side: the first word leads to all of them, the others go. */
+static int crowd_begin(struct address_words *b, _Atomic uint64_t *const together[ADDRESSES_TOGETHER])
+{
+    struct address_words *crowd = copy(NULL, ADDRESSES_TOGETHER + 1, NULL);
+    if (crowd == NULL)
+        return ERR_NOMEM;
+    for (int k = 0; k < ADDRESSES_TOGETHER; k++)
+        place(crowd, member_of(pointer_of(load(together[k]))));
+    atomic_store_explicit(together[0], word_of(key_of(load(together[0])), crowd, IS_CROWD), memory_order_release);
+    for (int k = 1; k < ADDRESSES_TOGETHER; k++)
+        atomic_store_explicit(together[k], TOMBSTONE, memory_order_release);
+    b->n_live -= ADDRESSES_TOGETHER - 1;
+    return 0;
+}
+
+/* ── addresses ── */
+
+void addresses_fini(struct addresses *a)
+{
+    for (size_t s = 0; s < ADDRESSES_SHARDS; s++) {
+        struct address_words *b = atomic_load_explicit(&a->shards[s], memory_order_relaxed);
+        for (uint32_t i = 0; b != NULL && i < b->cap; i++)
+            if (load(&b->words[i]) > TOMBSTONE && (load(&b->words[i]) & IS_CROWD) != 0)
+                free(pointer_of(load(&b->words[i])));
+        free(b);
+    }
+}
+
+uint32_t addresses_hash(const void *address, size_t len, uint64_t key)
+{
+    return (uint32_t)hash_bytes(address, len, key);
+}
+
+static uint32_t key_in_shard(uint32_t hash)
+{
+    return hash & ((1U << KEY_BITS) - 1);
+}
+
+int addresses_add(struct addresses *a, uint32_t hash, const struct instance *i, struct retire_batch *batch)
+{
+    _Atomic(struct address_words *) *shard = &a->shards[hash >> KEY_BITS];
+    struct address_words *b = atomic_load_explicit(shard, memory_order_relaxed);
+    uint64_t added = word_of(key_in_shard(hash), i, 0);
+    _Atomic uint64_t *together[ADDRESSES_TOGETHER], *word;
+    size_t n = 0;
+    for (uint32_t at = first_of(b, key_of(added)); (word = next_of(b, key_of(added), &at)) != NULL;) {
+        if ((load(word) & IS_CROWD) != 0)
+            return crowd_add(word, i, batch);
+        if (load(word) == added)
+            return 0;
+        together[n++] = word;
+    }
+    if (n == ADDRESSES_TOGETHER)
+        return crowd_begin(b, together) == 0 ? crowd_add(together[0], i, batch) : ERR_NOMEM;
+    b = with_room(b, batch);
+    if (b == NULL)
+        return ERR_NOMEM;
+    atomic_store_explicit(shard, b, memory_order_release);
+    place(b, added);
+    return 0;
+}
+
+void addresses_remove(struct addresses *a, uint32_t hash, const struct instance *i, struct retire_batch *batch)
+{
+    _Atomic(struct address_words *) *shard = &a->shards[hash >> KEY_BITS];
+    struct address_words *b = atomic_load_explicit(shard, memory_order_relaxed);
+    uint64_t removed = word_of(key_in_shard(hash), i, 0);
+    _Atomic uint64_t *word;
+    for (uint32_t at = first_of(b, key_of(removed)); (word = next_of(b, key_of(removed), &at)) != NULL;) {
+        bool is_crowd = (load(word) & IS_CROWD) != 0;
+        if (is_crowd ? crowd_remove(word, i, batch) : load(word) != removed)
+            continue;
+        atomic_store_explicit(shard, drop(b, word, batch), memory_order_release);
+        return;
+    }
+}
+
+/* False: enough. */
+static bool crowd_each(const struct address_words *crowd, bool (*each)(void *arg, struct instance *i), void *arg)
+{
+    for (uint32_t i = 0; i < crowd->cap; i++)
+        if (load(&crowd->words[i]) > TOMBSTONE && !each(arg, pointer_of(load(&crowd->words[i]))))
+            return false;
+    return true;
+}
+
+void addresses_each(const struct addresses *a, uint32_t hash, bool (*each)(void *arg, struct instance *i), void *arg)
+{
+    struct address_words *b = atomic_load_explicit(&a->shards[hash >> KEY_BITS], memory_order_relaxed);
+    uint32_t key = key_in_shard(hash);
+    _Atomic uint64_t *word;
+    for (uint32_t at = first_of(b, key); (word = next_of(b, key, &at)) != NULL;) {
+        void *to = pointer_of(load(word));
+        if ((load(word) & IS_CROWD) != 0 ? !crowd_each(to, each, arg) : !each(arg, to))
+            return;
+    }
+}
+
+bool addresses_has(const struct addresses *a, uint32_t hash)
+{
+    struct address_words *b = atomic_load_explicit(&a->shards[hash >> KEY_BITS], memory_order_acquire);
+    uint32_t key = key_in_shard(hash), at = first_of(b, key);
+    return next_of(b, key, &at) != NULL;
+}

@@ -1,0 +1,247 @@
+/* Subnets may lie in each other, and the longest wins. So that a lookup is one binary search, and most of IPv4 need
+ * none, they are cut into ranges that do not overlap. That is one way through the subnets in the order of their first
+ * addresses, with those that are open around the place at hand on a stack: a range begins where a subnet begins, and
+ * where the innermost one ends. */
+#include "answer/db/regions.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#include "answer/db/spillover.h"
+
+_Static_assert(CONFIG_REGIONS_MAX <= SPILL_REGIONS_MAX, "all regions are in a plan");
+
+struct subnet {
+    struct region_number first;
+    uint8_t prefix_len, value;
+};
+
+/* The subnets of one family. */
+struct subnets {
+    struct subnet *items;
+    size_t n;
+};
+
+#define DEPTH_MAX 129 /* different subnets around an address */
+
+static struct region_number number_of(const uint8_t *address, bool is_v6)
+{
+    if (!is_v6)
+        return (struct region_number){{(uint64_t)wire_get32(address) << 32}};
+    return (struct region_number){{wire_get64(address), wire_get64(address + 8)}};
+}
+
+static inline bool is_before(const struct region_number *a, const struct region_number *b)
+{
+    return a->at[0] != b->at[0] ? a->at[0] < b->at[0] : a->at[1] < b->at[1];
+}
+
+/* ── cutting ── */
+
+static void subnets_add(struct subnets *s, const struct config_network *network, uint8_t value)
+{
+    struct subnet *at = &s->items[s->n++];
+    at->first = number_of(network->address, network->is_v6);
+    at->prefix_len = network->prefix_len;
+    at->value = value;
+}
+
+static bool is_at(const struct region_number *a, const struct region_number *b)
+{
+    return a->at[0] == b->at[0] && a->at[1] == b->at[1];
+}
+
+/* The outer one of two that begin together comes first. */
+static int by_place(const void *a, const void *b)
+{
+    const struct subnet *x = a, *y = b;
+    if (is_at(&x->first, &y->first))
+        return x->prefix_len - y->prefix_len;
+    return is_before(&x->first, &y->first) ? -1 : 1;
+}
+
+/* The address behind the subnet; false: there is none. */
+static bool end_of(const struct subnet *s, struct region_number *out)
+{
+    out->at[0] = s->first.at[0] | (s->prefix_len < 64 ? UINT64_MAX >> s->prefix_len : 0);
+    out->at[1] = s->first.at[1] | (s->prefix_len <= 64   ? UINT64_MAX
+                                   : s->prefix_len < 128 ? UINT64_MAX >> (s->prefix_len - 64)
+                                                         : 0);
+    if (++out->at[1] == 0)
+        out->at[0]++;
+    return (out->at[0] | out->at[1]) != 0;
+}
+
+/* Of what is said of one address the last holds. */
+static void begin_range(struct region_range *out, uint32_t *n, const struct region_number *from, uint8_t value)
+{
+    if (*n > 0 && is_at(&out[*n - 1].from, from))
+        (*n)--;
+    if (*n > 0 && out[*n - 1].value == value)
+        return;
+    out[(*n)++] = (struct region_range){*from, value};
+}
+
+/* Writes at most 2n + 1 ranges. */
+static uint32_t cut(struct subnets *s, struct region_range *out)
+{
+    const struct subnet *open[DEPTH_MAX];
+    struct region_number end = {{0, 0}};
+    uint32_t n = 0, depth = 0;
+    qsort(s->items, s->n, sizeof(s->items[0]), by_place);
+    begin_range(out, &n, &end, 0);
+    for (size_t i = 0; i <= s->n; i++) {
+        const struct subnet *next = i < s->n ? &s->items[i] : NULL;
+        while (depth > 0 && end_of(open[depth - 1], &end) && (next == NULL || !is_before(&next->first, &end))) {
+            depth--;
+            begin_range(out, &n, &end, depth > 0 ? open[depth - 1]->value : 0);
+        }
+        if (next == NULL || (depth > 0 && by_place(next, open[depth - 1]) == 0))
+            continue; /* a resolver may be told twice */
+        open[depth++] = next;
+        begin_range(out, &n, &next->first, next->value);
+    }
+    return n;
+}
+
+static void gather_clients(const struct regions *r, const struct regions_options *o, bool is_v6, struct subnets *s)
+{
+    s->n = 0;
+    for (size_t i = 0; i < o->n; i++)
+        for (size_t k = 0; k < o->regions[i].n_subnets; k++)
+            if (o->regions[i].subnets[k].is_v6 == is_v6)
+                subnets_add(s, &o->regions[i].subnets[k], regions_named(r, o->regions[i].name));
+}
+
+static void gather_resolvers(const struct regions_options *o, bool is_v6, struct subnets *s)
+{
+    s->n = 0;
+    for (size_t i = 0; i < o->n_resolvers; i++)
+        if (o->resolvers[i].is_v6 == is_v6)
+            subnets_add(s, &o->resolvers[i], true);
+}
+
+static int by_name(const void *a, const void *b)
+{
+    return strcmp(((const struct region *)a)->name, ((const struct region *)b)->name);
+}
+
+static void number_regions(const struct regions_options *o, struct regions *r)
+{
+    r->n = (uint8_t)o->n;
+    for (size_t i = 0; i < o->n; i++)
+        strcpy(r->list[i].name, o->regions[i].name);
+    qsort(r->list, o->n, sizeof(r->list[0]), by_name);
+    for (size_t i = 0; i < o->n; i++) {
+        struct region *region = &r->list[regions_named(r, o->regions[i].name) - 1];
+        for (size_t k = 0; k < o->regions[i].n_near; k++)
+            region->near[region->n_near++] = (uint8_t)(regions_named(r, o->regions[i].near[k]) - 1);
+    }
+    r->own = o->own != NULL ? regions_named(r, o->own) : 0;
+    r->threshold = o->threshold;
+}
+
+static void fill_halves(struct regions *r)
+{
+    const struct region_range *at = &r->ranges[r->clients[0].first], *end = at + r->clients[0].n;
+    for (uint64_t i = 0; i < REGION_HALVES; i++) {
+        uint64_t first = i << 48, last = first | (UINT64_MAX >> 16);
+        while (at + 1 < end && at[1].from.at[0] <= first)
+            at++;
+        r->v4[i] = at + 1 < end && at[1].from.at[0] <= last ? REGION_MIXED : at->value;
+    }
+}
+
+int regions_new(const struct regions_options *o, struct regions **out)
+{
+    size_t n = o->n_resolvers;
+    for (size_t i = 0; i < o->n; i++)
+        n += o->regions[i].n_subnets;
+    struct regions *r = calloc(1, sizeof(*r) + (2 * n + 4) * sizeof(r->ranges[0]));
+    struct subnets s = {.items = malloc((n + 1) * sizeof(*s.items))};
+    if (r == NULL || s.items == NULL) {
+        free(r);
+        free(s.items);
+        return ERR_NOMEM;
+    }
+    number_regions(o, r);
+    uint32_t at = 0;
+    for (int is_v6 = 0; is_v6 < 2; is_v6++) {
+        gather_clients(r, o, is_v6, &s);
+        r->clients[is_v6] = (struct region_map){at, cut(&s, &r->ranges[at])};
+        at += r->clients[is_v6].n;
+        gather_resolvers(o, is_v6, &s);
+        r->resolvers[is_v6] = (struct region_map){at, cut(&s, &r->ranges[at])};
+        at += r->resolvers[is_v6].n;
+    }
+    free(s.items);
+    fill_halves(r);
+    *out = r;
+    return 0;
+}
+
+/* ── looking up ── */
+
+/* The last range that does not begin behind the address. */
+static const struct region_range *range_at(const struct regions *r, const struct region_map *m,
+                                           const struct region_number *a)
+{
+    const struct region_range *at = &r->ranges[m->first];
+    for (uint32_t n = m->n, half; n > 1; n -= half) {
+        half = n / 2;
+        at += is_before(a, &at[half].from) ? 0 : half;
+    }
+    return at;
+}
+
+uint8_t regions_search(const struct regions *r, const uint8_t *address, size_t len)
+{
+    if (len != 4 && len != 16)
+        return 0;
+    struct region_number a = number_of(address, len == 16);
+    return range_at(r, &r->clients[len == 16], &a)->value;
+}
+
+/* How many leading bits two different numbers share. */
+static uint8_t common(const struct region_number *a, const struct region_number *b)
+{
+    uint64_t upper = a->at[0] ^ b->at[0], lower = a->at[1] ^ b->at[1];
+    return (uint8_t)(upper != 0 ? __builtin_clzll(upper) : 64 + __builtin_clzll(lower));
+}
+
+/* One bit more than the address shares with its nearest neighbours of other values. */
+uint8_t regions_at_scope(const struct regions *r, const uint8_t *address, size_t len, uint8_t *scope)
+{
+    const struct region_map *m = &r->clients[len == 16];
+    struct region_number a = number_of(address, len == 16);
+    const struct region_range *at = range_at(r, m, &a), *first = &r->ranges[m->first], *next = at + 1;
+    struct region_number before = {{at->from.at[0] - (at->from.at[1] == 0), at->from.at[1] - 1}};
+    uint8_t below = at > first ? (uint8_t)(common(&a, &before) + 1) : 0;
+    uint8_t above = next < first + m->n ? (uint8_t)(common(&a, &next->from) + 1) : 0;
+    *scope = below > above ? below : above;
+    return at->value;
+}
+
+bool regions_believe(const struct regions *r, const uint8_t *resolver, size_t len)
+{
+    if (len != 4 && len != 16)
+        return false;
+    struct region_number a = number_of(resolver, len == 16);
+    return range_at(r, &r->resolvers[len == 16], &a)->value != 0;
+}
+
+uint8_t regions_named(const struct regions *r, const char *folded)
+{
+    const struct region *found = bsearch(folded, r->list, r->n, sizeof(r->list[0]), by_name);
+    return found != NULL ? (uint8_t)(found - r->list + 1) : 0;
+}
+
+bool regions_are_same(const struct regions *a, const struct regions *b)
+{
+    if (a == NULL || b == NULL || a->n != b->n)
+        return a == b;
+    for (uint8_t i = 0; i < a->n; i++)
+        if (strcmp(a->list[i].name, b->list[i].name) != 0)
+            return false;
+    return true;
+}

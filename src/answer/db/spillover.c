@@ -1,0 +1,257 @@
+/* The plan is made in load: amounts of questions, in units of expected weight, that flow from each region to each. Then
+ * each region's flows become slots.
+ *
+ * Weights are scaled so that the greater sum has SCALE_BITS bits: every product below fits 64 bits, and small worlds
+ * get fractions. What can go wrong is rounding alone: amounts are rounded down, and what is missing then is found again
+ * when the slots are dealt. */
+#include "answer/db/spillover.h"
+
+#include <stdbool.h>
+#include <stddef.h>
+#include <string.h>
+
+#include "base/must.h"
+
+#define SCALE_BITS 28
+
+struct plan {
+    size_t n;
+    uint64_t expected[SPILL_REGIONS_MAX], healthy[SPILL_REGIONS_MAX];
+    uint64_t room[SPILL_REGIONS_MAX];  /* load up to 100 / threshold of normal */
+    uint64_t limit[SPILL_REGIONS_MAX]; /* load that the header promises, in slots times weight */
+    uint64_t load[SPILL_REGIONS_MAX];
+    uint64_t rest[SPILL_REGIONS_MAX];                     /* of expected: goes nowhere yet */
+    uint32_t flow[SPILL_REGIONS_MAX * SPILL_REGIONS_MAX]; /* n * n are in use */
+};
+
+static void add_flow(struct plan *p, size_t from, size_t to, uint64_t amount)
+{
+    p->flow[from * p->n + to] += (uint32_t)amount;
+    p->load[to] += amount;
+    p->rest[from] -= amount;
+}
+
+/* ── amounts ── */
+
+static uint64_t least(uint64_t a, uint64_t b)
+{
+    return a < b ? a : b;
+}
+
+static uint64_t most(uint64_t a, uint64_t b)
+{
+    return a > b ? a : b;
+}
+
+static uint64_t expected_of(const struct spill_region *r)
+{
+    return most(r->expected, r->healthy);
+}
+
+/* Nobody who is there is scaled to nothing. */
+static uint64_t scaled(uint64_t weight, int shift)
+{
+    uint64_t out = shift >= 0 ? weight << shift : weight >> -shift;
+    return out == 0 && weight > 0 ? 1 : out;
+}
+
+/* False: nothing is served. */
+static bool plan_init(struct plan *p, const struct spill_region *regions, size_t n, unsigned threshold)
+{
+    uint64_t all = 0, all_expected = 0, all_healthy = 0, largest = 0;
+    memset(p, 0, offsetof(struct plan, flow) + n * n * sizeof(p->flow[0]));
+    p->n = n;
+    for (size_t i = 0; i < n; i++)
+        all += expected_of(&regions[i]);
+    int shift = all == 0 ? 0 : __builtin_clzll(all) - (64 - SCALE_BITS);
+    for (size_t i = 0; i < n; i++) {
+        p->expected[i] = p->rest[i] = scaled(expected_of(&regions[i]), shift);
+        p->healthy[i] = scaled(regions[i].healthy, shift);
+        p->room[i] = p->healthy[i] * 100 / threshold;
+        all_expected += p->expected[i];
+        all_healthy += p->healthy[i];
+        largest = most(largest, p->expected[i]);
+    }
+    for (size_t i = 0; i < n && all_healthy > 0; i++)
+        p->limit[i] = SPILL_WHOLE * most(p->room[i], all_expected * p->healthy[i] / all_healthy) +
+                      (n - 1) * largest * p->healthy[i] / all_healthy;
+    return all_healthy > 0;
+}
+
+/* Each region offers its rest to its `turn`-th near one. Where more is offered than there is room all get the same part
+ * of it. */
+static void fill_near(struct plan *p, const struct spill_region *regions, size_t turn)
+{
+    uint64_t offered[SPILL_REGIONS_MAX] = {0}, room[SPILL_REGIONS_MAX];
+    for (size_t i = 0; i < p->n; i++) {
+        room[i] = p->room[i] - least(p->room[i], p->load[i]);
+        if (turn < regions[i].n_near)
+            offered[regions[i].near[turn]] += p->rest[i];
+    }
+    for (size_t i = 0; i < p->n; i++) {
+        if (turn >= regions[i].n_near || p->rest[i] == 0)
+            continue;
+        size_t to = regions[i].near[turn];
+        add_flow(p, i, to, offered[to] <= room[to] ? p->rest[i] : p->rest[i] * room[to] / offered[to]);
+    }
+}
+
+/* How much each region takes of `rest` when the least loaded ones are filled up to one level: level * healthy - load,
+ * with level = (rest + their loads) / their healthy weight. Who stands above it takes nothing, which lowers it for the
+ * others. */
+static void water_fill(const struct plan *p, uint64_t rest, uint64_t takes[SPILL_REGIONS_MAX])
+{
+    bool is_out[SPILL_REGIONS_MAX] = {false}, is_settled = false;
+    uint64_t load = 0, healthy = 0;
+    while (!is_settled) {
+        load = rest;
+        healthy = 0;
+        is_settled = true;
+        for (size_t i = 0; i < p->n; i++) {
+            load += is_out[i] ? 0 : p->load[i];
+            healthy += is_out[i] ? 0 : p->healthy[i];
+        }
+        for (size_t i = 0; i < p->n; i++) {
+            if (!is_out[i] && p->load[i] * healthy > load * p->healthy[i]) {
+                is_out[i] = true;
+                is_settled = false;
+            }
+        }
+    }
+    for (size_t i = 0; i < p->n; i++)
+        takes[i] = is_out[i] ? 0 : load * p->healthy[i] / healthy - p->load[i];
+}
+
+static void fill_all(struct plan *p)
+{
+    uint64_t takes[SPILL_REGIONS_MAX], rests[SPILL_REGIONS_MAX], rest = 0;
+    for (size_t i = 0; i < p->n; i++)
+        rest += rests[i] = p->rest[i];
+    if (rest == 0)
+        return;
+    water_fill(p, rest, takes);
+    for (size_t from = 0; from < p->n; from++)
+        for (size_t to = 0; to < p->n && rests[from] > 0; to++)
+            add_flow(p, from, to, rests[from] * takes[to] / rest);
+}
+
+/* ── slots ── */
+
+/* Who gets a slot that rounding has left over: of those below their limit the one that lacks most of a slot. There may
+ * be none, when all that this region spills to is small against a slot of it: then whoever is loaded least with it. */
+static size_t next_slot(const struct plan *p, size_t from, const uint8_t *row, const uint64_t *load)
+{
+    const uint32_t *flow = &p->flow[from * p->n];
+    uint64_t slot = p->expected[from];
+    int64_t lacks_most = 0;
+    size_t best = p->n, idle = p->n;
+    for (size_t to = 0; to < p->n; to++) {
+        int64_t lacks = (int64_t)((uint64_t)flow[to] * SPILL_WHOLE) - (int64_t)(row[to] * slot);
+        if (p->healthy[to] == 0)
+            continue;
+        if (lacks > lacks_most && load[to] + slot <= p->limit[to]) {
+            lacks_most = lacks;
+            best = to;
+        }
+        if (idle == p->n || (load[to] + slot) * p->healthy[idle] < (load[idle] + slot) * p->healthy[to])
+            idle = to;
+    }
+    return best < p->n ? best : idle;
+}
+
+static void deal_slots(const struct plan *p, uint8_t *shares)
+{
+    uint64_t load[SPILL_REGIONS_MAX] = {0}; /* in slots times weight */
+    unsigned left[SPILL_REGIONS_MAX];
+    for (size_t from = 0; from < p->n; from++) {
+        left[from] = SPILL_WHOLE;
+        for (size_t to = 0; to < p->n && p->expected[from] > 0; to++) {
+            uint8_t slots = (uint8_t)((uint64_t)p->flow[from * p->n + to] * SPILL_WHOLE / p->expected[from]);
+            shares[from * p->n + to] = slots;
+            load[to] += slots * p->expected[from];
+            left[from] -= slots;
+        }
+    }
+    for (size_t from = 0; from < p->n; from++) {
+        for (; p->expected[from] > 0 && left[from] > 0; left[from]--) {
+            size_t to = next_slot(p, from, &shares[from * p->n], load);
+            shares[from * p->n + to]++;
+            load[to] += p->expected[from];
+        }
+    }
+}
+
+/* ── regions where nothing is expected ── */
+
+/* All slots by healthy weight over the near regions, or over all. False: nothing is served in them. */
+static bool spread(const struct plan *p, const struct spill_region *r, bool is_near, uint8_t *row)
+{
+    size_t n = is_near ? r->n_near : p->n;
+    uint64_t all = 0, before = 0;
+    for (size_t i = 0; i < n; i++)
+        all += p->healthy[is_near ? r->near[i] : i];
+    for (size_t i = 0; i < n && all > 0; i++) {
+        size_t to = is_near ? r->near[i] : i;
+        uint64_t upto = before + p->healthy[to];
+        row[to] = (uint8_t)(row[to] + upto * SPILL_WHOLE / all - before * SPILL_WHOLE / all);
+        before = upto;
+    }
+    return all > 0;
+}
+
+void spill_plan(const struct spill_region *regions, size_t n, unsigned threshold, uint8_t *shares)
+{
+    struct plan p;
+    size_t turns = 0;
+    must(n <= SPILL_REGIONS_MAX && threshold >= 1 && threshold <= 100);
+    memset(shares, 0, n * n);
+    if (!plan_init(&p, regions, n, threshold)) {
+        for (size_t i = 0; i < n; i++)
+            shares[i * n + i] = SPILL_WHOLE;
+        return;
+    }
+    for (size_t i = 0; i < n; i++) {
+        add_flow(&p, i, i, least(p.expected[i], p.room[i]));
+        turns = most(turns, regions[i].n_near);
+    }
+    for (size_t turn = 0; turn < turns; turn++)
+        fill_near(&p, regions, turn);
+    fill_all(&p);
+    deal_slots(&p, shares);
+    for (size_t i = 0; i < n; i++)
+        if (p.expected[i] == 0 && !spread(&p, &regions[i], true, &shares[i * n]))
+            (void)spread(&p, &regions[i], false, &shares[i * n]);
+}
+
+/* ── memory ── */
+
+void spill_saw(struct spill_memory *m, uint64_t present, uint64_t now_ms)
+{
+    bool was_still = now_ms - m->seen_ms >= SPILL_STEADY_MS;
+    if (was_still || now_ms - m->since_ms >= SPILL_STEADY_MS) {
+        uint64_t steady = was_still ? m->present : m->least;
+        if (steady > 0 && (steady >= m->normal || now_ms - m->normal_ms >= SPILL_MEMORY_MS)) {
+            m->normal = steady;
+            m->normal_ms = now_ms;
+        }
+        m->since_ms = now_ms;
+        m->least = present;
+    }
+    if (m->present == 0)
+        m->normal_ms = now_ms;
+    m->least = least(m->least, present);
+    m->present = present;
+    m->seen_ms = now_ms;
+}
+
+void spill_taken(struct spill_memory *m, uint64_t weight)
+{
+    m->present -= least(m->present, weight);
+    if (m->normal > 0)
+        m->normal = most(m->normal - least(m->normal, weight), m->present);
+}
+
+uint64_t spill_expected(const struct spill_memory *m, const struct spill_region *now)
+{
+    return m->normal > 0 ? most(m->normal, now->healthy) : now->expected;
+}

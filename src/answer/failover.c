@@ -1,0 +1,76 @@
+/* Names of ours that nobody here can serve: is another cluster to be asked?
+ *
+ * The answer of a name says so itself when it has nobody. A tag or a named port that nobody has is no name here, so the
+ * answer of its service is looked at; and [dns] failover may say so for services that are not known at all.
+ *
+ * A question without RD asks what this server has itself: so clusters ask each other, and none of them passes such a
+ * question on. */
+#include <string.h>
+
+#include "answer/response.h"
+#include "base/hash.h"
+
+#define LABELS_MAX 2 /* of ours before a service's name: _http._tcp.web */
+
+/* A name that others know must not be denied to who asks for another type: resolvers take that for all types. */
+static bool asks_for_somebody(const struct question *q, bool is_denied)
+{
+    return (q->flags & DNS_RD) != 0 && (is_denied || q->type == DNS_A || q->type == DNS_AAAA || q->type == DNS_SRV);
+}
+
+/* What led here by a CNAME is asked for by its own name: others have the alias, too, if they are configured alike. It
+ * must be in a domain as long as that of its target. `elsewhere`: of any alignment. */
+static bool leave(struct reply *y, const void *elsewhere)
+{
+    struct elsewhere where;
+    struct dns_name name = {.len = (uint8_t)(y->q->end - DNS_HEADER_LEN - 4)};
+    memcpy(&where, elsewhere, sizeof(where));
+    memcpy(name.wire, y->packet + DNS_HEADER_LEN, name.len);
+    dns_name_fold_exact(&name);
+    const struct world_domain *d = world_domain_of(y->world, name.wire, name.len);
+    if (d == NULL || d->apex.len != where.apex_len)
+        return false;
+    y->item->elsewhere = elsewhere;
+    return true;
+}
+
+static const void *of_body(const struct answer_body *body)
+{
+    return body_place(body, body->ede + body->ede_len);
+}
+
+bool reply_goes_elsewhere(struct reply *y, const struct answer_body *body)
+{
+    return asks_for_somebody(y->q, body->is_nxdomain) && leave(y, of_body(body));
+}
+
+/* Search lists of resolvers make names of ours from all that there are, as www.example.com.service.local: only a
+ * service's own name is asked for where nobody has heard of it. */
+static bool is_service_name(const struct question *q, const struct world_domain *d)
+{
+    return q->exact[1] == '_' || q->name_len == 1U + q->exact[0] + d->apex.len;
+}
+
+bool reply_nobody_goes_elsewhere(struct reply *y, const struct world_domain *d)
+{
+    const struct question *q = y->q;
+    uint64_t key = y->reader->answers->key;
+    if (!asks_for_somebody(q, true))
+        return false;
+    size_t at = 1U + q->exact[0];
+    for (int i = 0; i < LABELS_MAX && q->name_len > at + d->apex.len; i++, at += 1U + q->exact[at]) {
+        size_t len = q->name_len - at;
+        uint64_t hash = hash_bytes(q->loose + at, len, key);
+        const struct answer_node *node = table_find(&y->world->table, hash, q->loose + at, q->exact + at, len);
+        const struct answer_body *body = node != NULL ? node_body(node) : NULL;
+        if (body == &body_cold) { /* built first, before it is known */
+            (void)want_post(&y->reader->wants, q->exact + at, (uint8_t)len, 0);
+            return true;
+        }
+        if (body != NULL) {
+            body_use(&body->is_used);
+            return body->has_elsewhere && leave(y, of_body(body));
+        }
+    }
+    return d->elsewhere.clusters[0] != 0 && is_service_name(q, d) && leave(y, &d->elsewhere);
+}

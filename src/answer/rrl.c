@@ -1,0 +1,138 @@
+/* A token bucket as one number: the time at which everything that a network was given is paid for. Each answer puts it
+ * off by 1/rate; one second of debt is the most.
+ *
+ * A network has its place in a row that its hash finds. When that is full of others, the one with the least debt
+ * goes: who is limited has the most, so nobody gets out of it by asking in many names. */
+#include "answer/rrl.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "base/hash.h"
+
+#define ROWS     4096 /* 256 KB, touched by those that ask */
+#define PLACES   4
+#define SECOND   UINT64_C(1000000000) /* in ns */
+#define MS       UINT64_C(1000000)
+#define TELL_MS  1000
+#define OVER_MS  60000
+#define V4_BYTES 3 /* of an address that are its network */
+#define V6_BYTES 7
+
+struct place {
+    uint64_t network;
+    uint64_t paid; /* ns */
+};
+
+struct limiter {
+    uint64_t key, cost; /* cost: of an answer, in ns */
+    struct limited_networks *limited;
+    struct place rows[ROWS][PLACES];
+};
+
+int limiter_new(uint64_t key, struct limited_networks *limited, struct limiter **out)
+{
+    struct limiter *l = calloc(1, sizeof(*l));
+    if (l == NULL)
+        return ERR_NOMEM;
+    l->key = key;
+    l->cost = SECOND;
+    l->limited = limited;
+    *out = l;
+    return 0;
+}
+
+void limiter_free(struct limiter *l)
+{
+    free(l);
+}
+
+void limiter_set_rate(struct limiter *l, uint32_t rate)
+{
+    l->cost = SECOND / rate;
+}
+
+/* ── networks as numbers: their bytes from the top, and at the end how many ── */
+
+static uint64_t network_of(const uint8_t *address, size_t len)
+{
+    size_t n = len == 4 ? V4_BYTES : V6_BYTES;
+    uint64_t network = n;
+    for (size_t i = 0; i < n; i++)
+        network |= (uint64_t)address[i] << (56 - 8 * i);
+    return network;
+}
+
+char *limited_network_text(uint64_t network, char out[LIMITED_TEXT_MAX])
+{
+    unsigned high = (unsigned)(network >> 32), low = (unsigned)network;
+    if ((network & 0xff) == V4_BYTES)
+        snprintf(out, LIMITED_TEXT_MAX, "%u.%u.%u.0/24", high >> 24, high >> 16 & 0xff, high >> 8 & 0xff);
+    else
+        snprintf(out, LIMITED_TEXT_MAX, "%x:%x:%x:%x::/56", high >> 16, high & 0xffff, low >> 16, low & 0xff00);
+    return out;
+}
+
+/* ── who is limited ── */
+
+/* Other workers may do the same: all look for the first free place, and only one gets it. */
+static void note(struct limited_networks *l, uint64_t network, uint64_t now_ms)
+{
+    size_t free_at = LIMITED_MAX;
+    for (size_t i = 0; i < LIMITED_MAX; i++) {
+        uint64_t other = atomic_load_explicit(&l->at[i].network, memory_order_relaxed);
+        if (other == network) {
+            if (now_ms - atomic_load_explicit(&l->at[i].last_ms, memory_order_relaxed) >= TELL_MS)
+                atomic_store_explicit(&l->at[i].last_ms, now_ms, memory_order_relaxed);
+            return;
+        }
+        if (other == 0 && free_at == LIMITED_MAX)
+            free_at = i;
+    }
+    if (free_at < LIMITED_MAX) {
+        uint64_t nobody = 0;
+        atomic_store_explicit(&l->at[free_at].last_ms, now_ms, memory_order_relaxed);
+        atomic_compare_exchange_strong(&l->at[free_at].network, &nobody, network);
+    }
+}
+
+void limited_review(struct limited_networks *l, uint64_t now_ms, void (*tell)(uint64_t network, bool is_limited))
+{
+    for (size_t i = 0; i < LIMITED_MAX; i++) {
+        uint64_t network = atomic_load_explicit(&l->at[i].network, memory_order_acquire);
+        uint64_t last_ms = atomic_load_explicit(&l->at[i].last_ms, memory_order_relaxed);
+        bool is_over = l->at[i].is_told && now_ms >= last_ms + OVER_MS;
+        if (network == 0 || (l->at[i].is_told && !is_over))
+            continue;
+        l->at[i].is_told = !is_over;
+        tell(network, !is_over);
+        if (is_over)
+            atomic_store_explicit(&l->at[i].network, 0, memory_order_release);
+    }
+}
+
+static struct place *find(struct limiter *l, uint64_t network)
+{
+    struct place *row = l->rows[hash_bytes(&network, sizeof(network), l->key) % ROWS], *least = row;
+    for (size_t i = 0; i < PLACES; i++) {
+        if (row[i].network == network)
+            return &row[i];
+        if (row[i].paid < least->paid)
+            least = &row[i];
+    }
+    *least = (struct place){.network = network};
+    return least;
+}
+
+bool limiter_permits(struct limiter *l, const uint8_t *address, size_t len, uint64_t now_ms)
+{
+    uint64_t network = network_of(address, len), now = now_ms * MS;
+    struct place *p = find(l, network);
+    uint64_t paid = (p->paid > now ? p->paid : now) + l->cost;
+    if (paid <= now + SECOND) {
+        p->paid = paid;
+        return true;
+    }
+    note(l->limited, network, now_ms);
+    return false;
+}

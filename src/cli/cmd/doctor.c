@@ -1,0 +1,160 @@
+/* rollcall doctor: why a program does not find a service by name, and what to change. The checks are rows, in the order
+ * in which each needs what the ones before have learnt. */
+#include <errno.h>
+#include <stdio.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "cli/cmd/table.h"
+#include "cli/doctor/doctor.h"
+#include "cli/doctor/snippet.h"
+#include "cli/screen.h"
+#include "dns/name.h"
+
+enum { KEY_DNS = 1, KEY_DOMAIN, KEY_ROOT, KEY_SNIPPET };
+
+const struct arg_row doctor_options[] = {
+    {KEY_DNS, 0, "dns", "ADDRESS", "where the server answers DNS; it is then asked nothing else"},
+    {KEY_DOMAIN, 0, "domain", "NAME", "its domain (what the server says, or service.local)"},
+    {KEY_ROOT, 0, "root", "DIR", "look at the files below DIR, for example of a container"},
+    {KEY_SNIPPET, 0, "snippet", "PROGRAM", "only print the file that makes a resolver ask the server"},
+    {0, 0, NULL, NULL, NULL},
+};
+
+static const struct {
+    const char *name;
+    void (*run)(struct doctor *d);
+    bool needs_server; /* its address for DNS */
+} checks[] = {
+    {"server", doctor_server, false},     {"etcd", doctor_etcd, false},      {"dns", doctor_dns, true},
+    {"nsswitch", doctor_nsswitch, false}, {"hosts", doctor_hosts, false},    {"resolv.conf", doctor_resolv, true},
+    {"nscd", doctor_nscd, false},         {"outside", doctor_outside, true}, {"lookup", doctor_lookup, true},
+};
+
+/* The running check, on a terminal, until it has something to say. */
+static void show_running(const char *name)
+{
+    if (isatty(STDERR_FILENO) == 1)
+        fprintf(stderr, "\x1b[K%s\r", name);
+}
+
+static void read_resolv_conf(struct doctor *d)
+{
+    char text[DOCTOR_FILE_MAX];
+    (void)doctor_read(d, "/etc/resolv.conf", text);
+    resolv_conf_read(text, &d->resolv);
+}
+
+static int run_checks(struct doctor *d)
+{
+    read_resolv_conf(d);
+    if (d->cli->is_json)
+        puts("[");
+    for (size_t i = 0; i < sizeof(checks) / sizeof(checks[0]); i++) {
+        if (checks[i].needs_server && d->address[0] == '\0')
+            continue;
+        d->check = checks[i].name;
+        show_running(d->check);
+        checks[i].run(d);
+    }
+    show_running("");
+    if (d->cli->is_json)
+        puts("\n]");
+    if (d->is_output_lost)
+        return cli_fail(CLI_REFUSED, "cannot write the output");
+    return d->worst == DOCTOR_WRONG ? CLI_REFUSED : CLI_OK;
+}
+
+/* These make rollcalld the only name server of the host. */
+static int prepare_resolv_conf(struct doctor *d)
+{
+    char upstreams[DOCTOR_LISTEN_MAX], path[PATH_MAX];
+    if (strcmp(d->port, "53") != 0) {
+        doctor_advise_listen(d, d->address);
+        return cli_fail(CLI_REFUSED,
+                        "resolv.conf knows no ports, and rollcalld answers on port %s; first let it answer "
+                        "on port 53, too:\n%s",
+                        d->port, buf_cstr(&d->advice));
+    }
+    read_resolv_conf(d);
+    doctor_find_upstreams(d, upstreams);
+    doctor_config_path(d, path);
+    if (upstreams[0] != '\0')
+        buf_printf(&d->advice, "# First: upstreams = %s in [forward] of %s, and restart rollcalld\n", upstreams, path);
+    return CLI_OK;
+}
+
+static int print_snippet(struct doctor *d, const char *name)
+{
+    bool is_alone = strcmp(name, "resolv") == 0 || strcmp(name, "networkmanager") == 0;
+    struct buf text;
+    struct err e = {.code = 0};
+    buf_init(&text, 0);
+    int status = CLI_OK;
+    if (!snippet_find(name, &text)) {
+        snippet_names(&text);
+        status = cli_usage(d->cli, "there is no snippet for \"%s\"; there are %s", name, buf_cstr(&text));
+    } else if (doctor_find_server(d, &e) != 0) {
+        status = cli_fail_err(&e);
+    } else if (!is_alone || (status = prepare_resolv_conf(d)) == CLI_OK) {
+        doctor_advise(d, name);
+        status = cli_print(&d->advice);
+    }
+    buf_fini(&text);
+    return status;
+}
+
+/* As people and dig write names, with or without the last dot. */
+static int take_name(const struct cli *cli, const char *text, char out[DOCTOR_NAME_MAX])
+{
+    struct dns_name name;
+    struct err e = {.code = 0};
+    size_t len = strlen(text);
+    if (dns_name_parse(text, &name, &e) != 0)
+        return cli_usage(cli, "%s", e.text);
+    if (name.len == 1 || len >= DOCTOR_NAME_MAX)
+        return cli_usage(cli, "\"%s\" should be a name, as web or web.service.local", text);
+    snprintf(out, DOCTOR_NAME_MAX, "%.*s", (int)(len - (text[len - 1] == '.')), text);
+    return CLI_OK;
+}
+
+/* Options and the name, which is copied to `wanted`. */
+static int read_command_line(struct doctor *d, struct cli *cli, struct args *a, char wanted[DOCTOR_NAME_MAX],
+                             const char **snippet)
+{
+    const struct arg_row *row;
+    int status = CLI_OK;
+    while (status == CLI_OK && (row = cli_next(cli, a)) != NULL)
+        if (row->key == KEY_ROOT)
+            d->root = a->value;
+        else if (row->key == KEY_SNIPPET)
+            *snippet = a->value;
+        else if (row->key == KEY_DOMAIN)
+            status = take_name(cli, a->value, d->domain);
+        else if (!doctor_split_address(a->value, strlen(a->value), d->address, d->port))
+            status = cli_usage(cli, "--dns \"%s\" should be an address, with or without a port", a->value);
+    if (status == CLI_OK)
+        status = cli_words(cli, a, 0, 1);
+    if (status == CLI_OK && d->root[0] != '\0' && access(d->root, X_OK) != 0)
+        status = cli_usage(cli, "--root %s: %s", d->root, strerror(errno));
+    if (status == CLI_OK && a->n_words > 0)
+        status = take_name(cli, a->words[0], wanted);
+    d->wanted = a->n_words > 0 ? wanted : NULL;
+    return status;
+}
+
+int verb_doctor(struct cli *cli, struct args *a)
+{
+    struct doctor d = {.cli = cli, .root = ""};
+    const char *snippet = NULL;
+    char wanted[DOCTOR_NAME_MAX];
+    int status = read_command_line(&d, cli, a, wanted, &snippet);
+    if (status != CLI_OK)
+        return status;
+    buf_init(&d.info, 0);
+    buf_init(&d.advice, 0);
+    status = snippet != NULL ? print_snippet(&d, snippet) : run_checks(&d);
+    buf_fini(&d.info);
+    buf_fini(&d.advice);
+    return status;
+}

@@ -1,0 +1,88 @@
+/* rollcall events: what has failed and what is well again, one line each. */
+#include <stdio.h>
+#include <string.h>
+
+#include "base/buf.h"
+#include "base/duration.h"
+#include "cli/cmd/table.h"
+#include "cli/json.h"
+#include "cli/screen.h"
+#include "cli/stream.h"
+
+enum { KEY_COUNT = 1, KEY_FOLLOW };
+
+const struct arg_row events_options[] = {
+    {KEY_COUNT, 'n', "count", "N", "so many at most, the newest; 100 unless given"},
+    {KEY_FOLLOW, 'f', "follow", NULL, "go on with what happens from now on"},
+    {0, 0, NULL, NULL, NULL},
+};
+
+/* 2026-12-19 12:00:01  warning   critical  web a  http://:80/: connection refused
+ * 2026-12-19 12:02:13  info      passing   web a  after 2m12s */
+static void write_text(const struct reply *e, struct buf *out)
+{
+    char text[DURATION_TEXT_MAX];
+    const char *service = reply_field_text(e, "service", ""), *id = reply_field_text(e, "id", ""),
+               *why = reply_field_text(e, "why", "");
+    const char *event = reply_field_text(e, "event", "?"), *color = screen_has_color() ? screen_color(event) : "";
+    int64_t lasted_ms = reply_field_number(e, "lasted_ms", -1);
+    screen_time(out, reply_field_number(e, "time_us", 0), true);
+    buf_printf(out, "  %-8s  %s%-8s%s  ", reply_field_text(e, "severity", "?"), color, event,
+               color[0] != '\0' ? SCREEN_PLAIN : "");
+    screen_text(out, service);
+    buf_puts(out, service[0] != '\0' && id[0] != '\0' ? " " : "");
+    screen_text(out, id);
+    buf_puts(out, why[0] != '\0' ? "  " : "");
+    screen_text(out, why);
+    if (lasted_ms >= 0)
+        buf_printf(out, "  after %s", duration_tell((uint64_t)lasted_ms, text));
+    buf_putc(out, '\n');
+}
+
+static int print(const struct cli *cli, const struct reply *events, size_t n)
+{
+    struct buf out;
+    buf_init(&out, 0);
+    for (size_t i = 0; i < n; i++) {
+        if (cli->is_json)
+            json_fields(&out, &events[i]);
+        else
+            write_text(&events[i], &out);
+        buf_puts(&out, cli->is_json ? "\n" : "");
+    }
+    return cli_print(&out);
+}
+
+/* "event", its number, and what it is. */
+static int show(const struct cli *cli, const struct reply *f)
+{
+    return f->type == REPLY_LIST && f->n >= 3 ? print(cli, &f->items[2], 1) : CLI_OK;
+}
+
+int verb_events(struct cli *cli, struct args *a)
+{
+    const struct arg_row *o;
+    const char *count = "100";
+    bool follows = false;
+    struct reply r;
+    while ((o = cli_next(cli, a)) != NULL) {
+        follows = follows || o->key == KEY_FOLLOW;
+        count = o->key == KEY_COUNT ? a->value : count;
+    }
+    int status = cli_words(cli, a, 0, 1);
+    if (status != CLI_OK)
+        return status;
+    const char *service = a->n_words > 0 ? a->words[0] : NULL;
+    const char *const words[] = {"EVENTS", service != NULL ? service : "COUNT", service != NULL ? "COUNT" : count,
+                                 count};
+    status = cli_ask(cli, words, service != NULL ? 4 : 3, REPLY_LIST, &r);
+    if (status != CLI_OK)
+        return status;
+    struct stream s = {
+        .cli = cli, .words = {"WATCH", service != NULL ? service : "*", "EVENTS"}, .n_words = 3, .show = show};
+    if (r.n > 0)
+        snprintf(s.from, sizeof(s.from), "%lld", (long long)reply_field_number(&r.items[r.n - 1], "number", 0));
+    status = print(cli, r.items, r.n);
+    reply_fini(&r);
+    return status == CLI_OK && follows ? stream_run(&s) : status;
+}

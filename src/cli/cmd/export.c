@@ -1,0 +1,247 @@
+/* rollcall export: reads the command line, and writes the file once or for as long as it is left running. */
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/duration.h"
+#include "base/nearest.h"
+#include "cli/cmd/table.h"
+#include "cli/export/export.h"
+#include "cli/signals.h"
+
+#define DOMAIN_MAX       120 /* as rollcalld's */
+#define DEFAULT_DOMAIN   "service.local"
+#define DEFAULT_NS       "localhost" /* needs no address in the zone, and no name server would be asked there */
+#define DEFAULT_TTL_S    5
+#define DEFAULT_PAUSE_MS 1000
+#define PAUSE_MAX_MS     3600000
+
+enum {
+    KEY_FORMAT = 1,
+    KEY_OUTPUT,
+    KEY_ALL,
+    KEY_TAG,
+    KEY_PORT,
+    KEY_DOMAIN,
+    KEY_NS,
+    KEY_ZONE_TTL,
+    KEY_MINIMUM,
+    KEY_WATCH,
+    KEY_INTERVAL
+};
+
+const struct arg_row export_options[] = {
+    {KEY_FORMAT, 'f', "format", "FORMAT", FORMAT_NAMES " (services)"},
+    {KEY_OUTPUT, 'o', "output", "FILE", "replace FILE, instead of standard output"},
+    {KEY_ALL, 0, "all", NULL, "instances in every state; haproxy has them as disabled, nginx as down"},
+    {KEY_TAG, 0, "tag", "TAG", "only instances with this tag"},
+    {KEY_PORT, 0, "port", "NAME", "this named port instead of the instance's own; who has none is left out"},
+    {KEY_DOMAIN, 0, "domain", "NAME", "hosts and zone: the domain of the names (" DEFAULT_DOMAIN ")"},
+    {KEY_NS, 0, "ns", "NAME", "zone: the name server, outside of the domain (" DEFAULT_NS ")"},
+    {KEY_ZONE_TTL, 0, "zone-ttl", "DURATION", "zone: the TTL of the records (5s)"},
+    {KEY_MINIMUM, 0, "min-instances", "[SERVICE=]N",
+     "write nothing with fewer served instances than N, in all or of SERVICE; may be repeated (0; with --watch 1)"},
+    {KEY_WATCH, 'w', "watch", NULL, "stay, and write the file again when something changes"},
+    {KEY_INTERVAL, 0, "interval", "DURATION", "with --watch: write it at most this often (1s)"},
+    {0, 0, NULL, NULL, NULL},
+};
+
+/* ── values ── */
+
+static int read_format(struct export *x, const char *value)
+{
+    struct nearest near;
+    x->format = format_find(value);
+    if (x->format != NULL)
+        return CLI_OK;
+    nearest_init(&near, value);
+    for (size_t i = 0; format_table[i] != NULL; i++)
+        nearest_offer(&near, format_table[i]->name);
+    if (nearest_best(&near) != NULL)
+        return cli_usage(x->cli, "--format \"%s\" is unknown; did you mean %s?", value, nearest_best(&near));
+    return cli_usage(x->cli, "--format \"%s\" should be " FORMAT_NAMES, value);
+}
+
+/* A domain name goes into the file as it is. */
+static int read_name(const struct export *x, const char *option, char *value, const char **out)
+{
+    size_t len = strlen(value);
+    if (len > 1 && value[len - 1] == '.')
+        value[--len] = '\0';
+    bool is_good = len > 0 && len <= DOMAIN_MAX;
+    for (const char *at = value; is_good && *at != '\0';) {
+        size_t label = strspn(at, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_");
+        is_good = label > 0 && label < 64 && (at[label] == '\0' || (at[label] == '.' && at[label + 1] != '\0'));
+        at += label + (at[label] == '.');
+    }
+    *out = value;
+    return is_good ? CLI_OK
+                   : cli_usage(x->cli, "--%s \"%s\" should be a domain name of at most %d bytes", option, value,
+                               DOMAIN_MAX);
+}
+
+static int read_duration(const struct export *x, const char *option, const char *value, uint64_t max_ms, uint64_t *ms)
+{
+    if (duration_parse(value, ms) == 0 && *ms > 0 && *ms <= max_ms)
+        return CLI_OK;
+    return cli_usage(x->cli, "--%s \"%s\" should be a duration, as 500ms or 5s", option, value);
+}
+
+static int read_minimum(struct export *x, char *value)
+{
+    char *equals = strchr(value, '='), *digits = equals != NULL ? equals + 1 : value;
+    struct err e = {.code = 0};
+    size_t len = strlen(digits);
+    if (len == 0 || len > 9 || strspn(digits, "0123456789") != len)
+        return cli_usage(x->cli, "--min-instances \"%s\" should be a number, or SERVICE=number", value);
+    if (x->n_minimums == EXPORT_MINIMUMS_MAX)
+        return cli_usage(x->cli, "--min-instances is given more than %d times", EXPORT_MINIMUMS_MAX);
+    if (equals != NULL)
+        *equals = '\0';
+    if (equals != NULL && service_name_check(value, &e) != 0)
+        return cli_usage(x->cli, "--min-instances: %s", e.text);
+    x->minimums[x->n_minimums++] = (struct export_minimum){equals != NULL ? value : NULL, strtoul(digits, NULL, 10)};
+    return CLI_OK;
+}
+
+static int read_option(struct export *x, const struct arg_row *row, char *value)
+{
+    uint64_t ms = 0;
+    int status = CLI_OK;
+    switch (row->key) {
+    case KEY_FORMAT:
+        return read_format(x, value);
+    case KEY_OUTPUT:
+        x->path = strcmp(value, "-") == 0 ? NULL : value;
+        return value[0] != '\0' ? CLI_OK : cli_usage(x->cli, "--output lacks its value, FILE");
+    case KEY_ALL:
+        x->is_all = true;
+        return CLI_OK;
+    case KEY_TAG:
+        x->tag = value;
+        return strlen(value) <= TAG_MAX ? CLI_OK : cli_usage(x->cli, "--tag: a tag has at most %d bytes", TAG_MAX);
+    case KEY_PORT:
+        x->options.port = value;
+        return CLI_OK;
+    case KEY_DOMAIN:
+        return read_name(x, row->name, value, &x->options.domain);
+    case KEY_NS:
+        return read_name(x, row->name, value, &x->options.ns);
+    case KEY_ZONE_TTL:
+        status = read_duration(x, row->name, value, (uint64_t)INT32_MAX * 1000, &ms);
+        x->options.ttl_s = ms < 1000 ? 1 : (uint32_t)(ms / 1000);
+        return status;
+    case KEY_MINIMUM:
+        return read_minimum(x, value);
+    case KEY_WATCH:
+        x->is_watch = true;
+        return CLI_OK;
+    default:
+        status = read_duration(x, row->name, value, PAUSE_MAX_MS, &ms);
+        x->interval_ms = (uint32_t)ms;
+        return status;
+    }
+}
+
+/* ── the whole ── */
+
+/* The words: services, and behind `--` the command. */
+static int read_words(struct export *x, struct args *a)
+{
+    size_t n = a->dashes >= 0 ? (size_t)a->dashes : (size_t)a->n_words;
+    struct err e = {.code = 0};
+    for (size_t i = 0; i < n; i++)
+        if (service_name_check(a->words[i], &e) != 0)
+            return cli_usage(x->cli, "%s", e.text);
+    x->names = (const char *const *)a->words;
+    x->n_names = n;
+    if (a->dashes < 0)
+        return CLI_OK;
+    if ((size_t)a->n_words == n)
+        return cli_usage(x->cli, "behind -- a command is missing");
+    x->command = calloc((size_t)a->n_words - n + 1, sizeof(*x->command));
+    if (x->command == NULL)
+        return cli_fail(CLI_REFUSED, "out of memory");
+    memcpy(x->command, a->words + n, ((size_t)a->n_words - n) * sizeof(*x->command));
+    return CLI_OK;
+}
+
+/* Options that would do nothing are mistakes. `given` has a bit for each key. */
+static int check_options(struct export *x, unsigned given)
+{
+    static const struct {
+        unsigned keys, takes;
+        const char *names;
+    } rows[] = {{1U << KEY_DOMAIN, FORMAT_TAKES_DOMAIN, "--domain"},
+                {1U << KEY_NS | 1U << KEY_ZONE_TTL, FORMAT_TAKES_ZONE, "--ns and --zone-ttl"},
+                {1U << KEY_PORT, FORMAT_TAKES_PORT, "--port"}};
+    for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++)
+        if ((given & rows[i].keys) != 0 && (x->format->takes & rows[i].takes) == 0)
+            return cli_usage(x->cli, "%s: not with --format %s", rows[i].names, x->format->name);
+    if (x->is_watch && x->path == NULL)
+        return cli_usage(x->cli, "--watch needs --output FILE");
+    if ((given & 1U << KEY_INTERVAL) != 0 && !x->is_watch)
+        return cli_usage(x->cli, "--interval needs --watch");
+    if (x->command != NULL && x->path == NULL)
+        return cli_usage(x->cli, "a command needs --output FILE: it is run when the file has changed");
+    return CLI_OK;
+}
+
+/* A server that was just started with nobody registered yet is no reason to empty a file that others live by. */
+static void want_one(struct export *x)
+{
+    for (size_t i = 0; i < x->n_minimums; i++)
+        if (x->minimums[i].service == NULL)
+            return;
+    if (x->n_minimums < EXPORT_MINIMUMS_MAX)
+        x->minimums[x->n_minimums++] = (struct export_minimum){NULL, 1};
+}
+
+static int once(struct export *x)
+{
+    struct client c;
+    struct err e = {.code = 0};
+    enum export_outcome outcome;
+    int status = CLI_OK;
+    if (x->path != NULL) /* a signal would leave half a file beside it */
+        x->cli->client.hurry_fd = signals_block();
+    client_init(&c, &x->cli->client);
+    int rc = client_open(&c, &e);
+    if (rc == 0)
+        rc = export_write(x, &c, &outcome, &e);
+    client_close(&c);
+    if (rc != 0)
+        return cli_fail_err(&e);
+    if (outcome == EXPORT_TOO_FEW)
+        return CLI_TOO_FEW;
+    if (outcome == EXPORT_WRITTEN)
+        (void)export_command(x, &status);
+    return status;
+}
+
+int verb_export(struct cli *cli, struct args *a)
+{
+    struct export x = {.cli = cli,
+                       .format = &format_services,
+                       .options = {.domain = DEFAULT_DOMAIN, .ns = DEFAULT_NS, .ttl_s = DEFAULT_TTL_S},
+                       .interval_ms = DEFAULT_PAUSE_MS};
+    unsigned given = 0;
+    const struct arg_row *row;
+    while ((row = cli_next(cli, a)) != NULL) {
+        given |= 1U << row->key;
+        if (read_option(&x, row, a->value) != CLI_OK)
+            return CLI_USAGE;
+    }
+    if (a->failed)
+        return CLI_USAGE;
+    buf_init(&x.warned, 0);
+    int status = read_words(&x, a);
+    if (status == CLI_OK)
+        status = check_options(&x, given);
+    if (status == CLI_OK && x.is_watch)
+        want_one(&x);
+    if (status == CLI_OK)
+        status = x.is_watch ? export_follow(&x) : once(&x);
+    buf_fini(&x.warned);
+    free(x.command);
+    return status;
+}

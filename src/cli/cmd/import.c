@@ -1,0 +1,90 @@
+/* rollcall import: registers what a service file has. */
+#include <string.h>
+
+#include "base/buf.h"
+#include "base/duration.h"
+#include "cli/cmd/table.h"
+#include "cli/json.h"
+#include "cli/registrar.h"
+
+enum { KEY_DRY_RUN = 1, KEY_TTL, KEY_ADDRESS };
+
+const struct arg_row import_options[] = {
+    {KEY_DRY_RUN, 'n', "dry-run", NULL, "only check the file"},
+    {KEY_TTL, 0, "ttl", "DURATION", "the lease of all, instead of what the file says; 0: until deregistered"},
+    {KEY_ADDRESS, 'a', "address", "ADDRESS", "of instances for which the file has none"},
+    {0, 0, NULL, NULL, NULL},
+};
+
+static void write_result(const struct registrar *r, bool is_dry, struct buf *out)
+{
+    size_t n = is_dry ? r->file.n : r->n_registered;
+    if (r->cli->is_json) {
+        struct json j = json_line(out);
+        json_text(&j, "event", is_dry ? "checked" : "imported");
+        json_text(&j, "file", r->label);
+        json_int(&j, "instances", (int64_t)n);
+        json_int(&j, "leased", (int64_t)r->n_leased);
+        json_int(&j, "refused", (int64_t)r->n_refused);
+        json_line_end(&j);
+        return;
+    }
+    buf_printf(out, is_dry ? "the file is right: %zu instance%s\n" : "registered %zu instance%s\n", n,
+               n == 1 ? "" : "s");
+    if (r->n_leased > 0)
+        buf_printf(
+            out,
+            "%zu of them have a lease and go when it is over, unless somebody renews it; --ttl 0 makes all permanent\n",
+            r->n_leased);
+}
+
+static int say_result(const struct registrar *r, bool is_dry)
+{
+    struct buf out;
+    buf_init(&out, 0);
+    write_result(r, is_dry, &out);
+    int status = cli_print(&out);
+    int refused = registrar_end(r);
+    return refused != CLI_OK ? refused : status;
+}
+
+static int import_file(struct registrar *r)
+{
+    struct client c;
+    struct err e = {.code = 0};
+    client_init(&c, &r->cli->client);
+    if (client_open(&c, &e) != 0)
+        return cli_fail_err(&e);
+    int status = registrar_run(r, &c);
+    client_close(&c);
+    int said = say_result(r, false);
+    return status != CLI_OK ? status : said;
+}
+
+int verb_import(struct cli *cli, struct args *a)
+{
+    struct registrar r = {.cli = cli};
+    const char *address = NULL;
+    bool is_dry = false;
+    uint64_t ms;
+    const struct arg_row *row;
+    while ((row = cli_next(cli, a)) != NULL) {
+        is_dry |= row->key == KEY_DRY_RUN;
+        if (row->key == KEY_ADDRESS)
+            address = a->value;
+        if (row->key == KEY_TTL && duration_parse(a->value, &ms) != 0)
+            return cli_usage(cli, "--ttl \"%s\" should be a duration, as 30s or 5m; 0: permanent", a->value);
+        if (row->key == KEY_TTL)
+            r.ttl = a->value;
+    }
+    if (a->failed)
+        return CLI_USAGE;
+    if (a->n_words != 1)
+        return cli_usage(cli, a->n_words < 1 ? "a file is needed; - is standard input" : "\"%s\" is too much",
+                         a->n_words > 1 ? a->words[1] : "");
+    int status = registrar_read(&r, a->words[0], address);
+    if (status == CLI_OK)
+        status = is_dry ? say_result(&r, true) : import_file(&r);
+    registrar_fini(&r);
+    return status;
+}

@@ -1,0 +1,305 @@
+/* rollcall ls: the services, or one service's instances with what their checks last said. */
+#include <stdio.h>
+#include <string.h>
+
+#include "base/buf.h"
+#include "base/duration.h"
+#include "cli/cmd/table.h"
+#include "cli/json.h"
+#include "cli/owners.h"
+#include "cli/screen.h"
+
+/* ── services ── */
+
+static const char *const state_names[] = {"starting", "warning", "critical", "draining", "maintenance", "held", "lost"};
+
+/* "1 critical, 2 draining": the states that a person should know of. */
+static void write_states(const struct reply *service, struct buf *out)
+{
+    for (size_t i = 0; i < sizeof(state_names) / sizeof(state_names[0]); i++) {
+        int64_t n = reply_field_number(service, state_names[i], 0);
+        if (n > 0)
+            buf_printf(out, "%s%lld %s", out->len > 0 ? ", " : "", (long long)n, state_names[i]);
+    }
+}
+
+/* While the guard is on, who is not well is served as well; for how long still. */
+static void write_guard(const struct reply *service, struct buf *out)
+{
+    char text[DURATION_TEXT_MAX];
+    int64_t left = reply_field_number(service, "guard", 0);
+    if (left > 0)
+        buf_printf(out, "%sguarded for %s", out->len > 0 ? ", " : "", duration_format((uint64_t)left * 1000, text));
+}
+
+/* "eu-west spills over": its clients are answered with instances of other regions, too. */
+static void write_spilling(const struct reply *service, struct buf *out)
+{
+    const struct reply *regions = reply_field(service, "spilling");
+    for (size_t i = 0; regions != NULL && i < regions->n; i++)
+        buf_printf(out, "%s%s spills over", out->len > 0 ? ", " : "", regions->items[i].text);
+}
+
+static void write_services(const struct reply *list, struct buf *out)
+{
+    struct screen_table t;
+    struct buf states;
+    screen_table_init(&t, 4, false);
+    buf_init(&states, 0);
+    screen_cell(&t, "SERVICE");
+    screen_cell(&t, "SERVED");
+    screen_cell(&t, "REGISTERED");
+    screen_cell(&t, "NOT WELL");
+    for (size_t i = 0; i < list->n; i++) {
+        const struct reply *s = &list->items[i];
+        buf_reset(&states);
+        write_states(s, &states);
+        write_guard(s, &states);
+        write_spilling(s, &states);
+        screen_cell(&t, reply_field_text(s, "name", "?"));
+        screen_cell_number(&t, reply_field_number(s, "served", 0));
+        screen_cell_number(&t, reply_field_number(s, "registered", 0));
+        screen_cell(&t, buf_cstr(&states));
+    }
+    screen_table_write(&t, out);
+    out->failed |= t.failed;
+    buf_fini(&states);
+    screen_table_fini(&t);
+}
+
+/* ── instances ── */
+
+static void write_endpoint(const struct reply *i, struct buf *out)
+{
+    screen_endpoint(out, reply_field_text(i, "address", "?"), reply_field_number(i, "port", 0));
+}
+
+/* "held 25s": for how long still, where that is known. "critical, served": a guard is on. "passing, unresolved": nobody
+ * knows where its host is. */
+static void write_state(const struct reply *i, struct buf *out)
+{
+    char text[DURATION_TEXT_MAX];
+    int64_t left = reply_field_number(i, "state_left", 0);
+    const char *state = reply_field_text(i, "state", "?");
+    buf_puts(out, state);
+    if (left > 0)
+        buf_printf(out, " %s", duration_format((uint64_t)left * 1000, text));
+    if (reply_field_number(i, "served", 0) != 0 && strcmp(state, "passing") != 0 && strcmp(state, "warning") != 0)
+        buf_puts(out, ", served");
+    const struct reply *resolved = reply_field(i, "resolved");
+    if (resolved != NULL && resolved->n == 0)
+        buf_puts(out, ", unresolved");
+}
+
+static void write_left(const struct reply *i, struct buf *out)
+{
+    char text[DURATION_TEXT_MAX];
+    int64_t left = reply_field_number(i, "left", -1);
+    const char *file = reply_field_text(i, "file", "");
+    if (file[0] != '\0') /* or a key, as etcd:/svc/web/a */
+        buf_printf(out, "%s%s", strncmp(file, "etcd:", 5) == 0 ? "" : "file ", file);
+    else if (reply_field(i, "left") == NULL)
+        buf_putc(out, '?'); /* its owner cannot be reached */
+    else
+        buf_puts(out, left < 0 ? "permanent" : duration_format((uint64_t)left * 1000, text));
+}
+
+static void write_names(const struct reply *i, const char *field, struct buf *out)
+{
+    const struct reply *list = reply_field(i, field);
+    for (size_t k = 0; list != NULL && k < list->n; k++) {
+        const struct reply *item = &list->items[k];
+        const struct reply *name = item->type == REPLY_LIST && item->n > 0 ? &item->items[0] : item;
+        buf_printf(out, "%s%s", out->len > 0 ? "," : "", name->type == REPLY_TEXT ? name->text : "?");
+    }
+}
+
+static void cell_by(struct screen_table *t, void (*write)(const struct reply *, struct buf *), const struct reply *i)
+{
+    struct buf text;
+    buf_init(&text, 0);
+    write(i, &text);
+    screen_cell(t, buf_cstr(&text));
+    buf_fini(&text);
+}
+
+static void cell_names(struct screen_table *t, const struct reply *i, const char *field)
+{
+    struct buf text;
+    buf_init(&text, 0);
+    write_names(i, field, &text);
+    screen_cell(t, buf_cstr(&text));
+    buf_fini(&text);
+}
+
+/* And why the name of a host cannot be resolved. */
+static void write_checks(const struct reply *list, struct buf *out)
+{
+    struct screen_table t;
+    screen_table_init(&t, 4, screen_has_color());
+    for (size_t i = 0; i < list->n; i++) {
+        const struct reply *checks = reply_field(&list->items[i], "checks");
+        const char *why = reply_field_text(&list->items[i], "unresolved", "");
+        if (why[0] != '\0') {
+            screen_cell(&t, reply_field_text(&list->items[i], "id", "?"));
+            screen_cell(&t, "unresolved");
+            screen_cell(&t, reply_field_text(&list->items[i], "address", "?"));
+            screen_cell(&t, why);
+        }
+        for (size_t k = 0; checks != NULL && k < checks->n; k++) {
+            const char *status = reply_field_text(&checks->items[k], "status", "");
+            screen_cell(&t, reply_field_text(&list->items[i], "id", "?"));
+            screen_cell(&t, strcmp(status, "none") == 0 ? "starting" : status);
+            screen_cell(&t, reply_field_text(&checks->items[k], "check", "?"));
+            screen_cell(&t, reply_field_text(&checks->items[k], "output", ""));
+        }
+    }
+    if (t.n_cells > 0)
+        buf_putc(out, '\n');
+    screen_table_write(&t, out);
+    out->failed |= t.failed;
+    screen_table_fini(&t);
+}
+
+/* ── regions ── */
+
+static bool has_region(const struct reply *list)
+{
+    for (size_t i = 0; i < list->n; i++)
+        if (reply_field(&list->items[i], "region") != NULL || reply_field(&list->items[i], "in_region") != NULL)
+            return true;
+    return false;
+}
+
+/* Where the server takes it to be, or what it says itself: that may be a name that no section has. */
+static void cell_region(struct screen_table *t, const struct reply *i, bool has_sections)
+{
+    char text[128];
+    const char *in = reply_field_text(i, "in_region", ""), *said = reply_field_text(i, "region", "");
+    bool is_unknown = has_sections && in[0] == '\0' && said[0] != '\0';
+    snprintf(text, sizeof(text), "%s%s", in[0] != '\0' ? in : said, is_unknown ? " (unknown)" : "");
+    screen_cell(t, text);
+}
+
+/* An older server does not know, and then nothing is said of regions. */
+static void ask_regions(const struct cli *cli, const char *service, struct reply *out)
+{
+    const char *const words[] = {"REGIONS", service};
+    struct client c;
+    struct err e;
+    client_init(&c, &cli->client);
+    if (client_open(&c, &e) != 0 || client_call(&c, words, 2, out, &e) != 0)
+        *out = (struct reply){.type = REPLY_NULL};
+    client_close(&c);
+}
+
+static void write_regions(const struct reply *regions, struct buf *out)
+{
+    struct screen_table t;
+    static const char *const heads[] = {"REGION", "SERVED", "REGISTERED", "EXPECTED", "ITS CLIENTS ARE ANSWERED BY"};
+    struct buf shares;
+    const struct reply *by = regions->n > 0 ? reply_field(&regions->items[0], "answered_by") : NULL;
+    if (by == NULL || by->n == 0)
+        return; /* everybody gets all instances */
+    screen_table_init(&t, sizeof(heads) / sizeof(heads[0]), false);
+    buf_init(&shares, 0);
+    for (size_t i = 0; i < sizeof(heads) / sizeof(heads[0]); i++)
+        screen_cell(&t, heads[i]);
+    for (size_t i = 0; i < regions->n; i++) {
+        const struct reply *r = &regions->items[i];
+        buf_reset(&shares);
+        by = reply_field(r, "answered_by");
+        for (size_t k = 0; by != NULL && k + 1 < by->n; k += 2)
+            buf_printf(&shares, "%s%s %lld%%", k > 0 ? ", " : "", by->items[k].text,
+                       (long long)by->items[k + 1].number);
+        screen_cell(&t, reply_field_text(r, "region", "?"));
+        screen_cell_number(&t, reply_field_number(r, "served", 0));
+        screen_cell_number(&t, reply_field_number(r, "registered", 0));
+        screen_cell_number(&t, reply_field_number(r, "expected", 0));
+        screen_cell(&t, buf_cstr(&shares));
+    }
+    buf_putc(out, '\n');
+    screen_table_write(&t, out);
+    out->failed |= t.failed;
+    buf_fini(&shares);
+    screen_table_fini(&t);
+}
+
+/* Where some are in a region there is a column more, and in a cluster another: the node that keeps the lease. */
+static void write_instances(const struct reply *list, const struct reply *regions, bool is_cluster, struct buf *out)
+{
+    struct screen_table t;
+    static const char *const heads[] = {"ID", "ADDRESS", "STATE", "WEIGHT", "LEASE", "TAGS", "PORTS"};
+    const size_t n_heads = sizeof(heads) / sizeof(heads[0]);
+    bool is_regional = has_region(list);
+    screen_table_init(&t, n_heads + is_regional + is_cluster, screen_has_color());
+    for (size_t i = 0; i < n_heads; i++)
+        screen_cell(&t, heads[i]);
+    if (is_regional)
+        screen_cell(&t, "REGION");
+    if (is_cluster)
+        screen_cell(&t, "NODE");
+    for (size_t i = 0; i < list->n; i++) {
+        const struct reply *instance = &list->items[i];
+        screen_cell(&t, reply_field_text(instance, "id", "?"));
+        cell_by(&t, write_endpoint, instance);
+        cell_by(&t, write_state, instance);
+        screen_cell_number(&t, reply_field_number(instance, "weight", 1));
+        cell_by(&t, write_left, instance);
+        cell_names(&t, instance, "tags");
+        cell_names(&t, instance, "ports");
+        if (is_regional)
+            cell_region(&t, instance, regions->n > 0);
+        if (is_cluster)
+            screen_cell(&t, reply_field_text(instance, "owner", "?"));
+    }
+    screen_table_write(&t, out);
+    out->failed |= t.failed;
+    screen_table_fini(&t);
+    write_checks(list, out);
+    write_regions(regions, out);
+}
+
+static void write_one(const struct cli *cli, const char *service, const struct reply *list, bool is_cluster,
+                      struct buf *out)
+{
+    struct reply regions;
+    ask_regions(cli, service, &regions);
+    write_instances(list, &regions, is_cluster, out);
+    reply_fini(&regions);
+}
+
+/* The server writes a long list by and by. Its array ends with a null for each that went before its turn. */
+static void drop_gone(struct reply *list)
+{
+    while (list->n > 0 && list->items[list->n - 1].type == REPLY_NULL)
+        list->n--;
+}
+
+int verb_ls(struct cli *cli, struct args *a)
+{
+    struct reply r;
+    struct buf out;
+    int status = cli_words(cli, a, 0, 1);
+    if (status != CLI_OK)
+        return status;
+    bool is_one = a->n_words > 0;
+    const char *const words[] = {"LIST", is_one ? a->words[0] : NULL};
+    status = cli_ask(cli, words, is_one ? 2 : 1, REPLY_LIST, &r);
+    if (status != CLI_OK)
+        return status;
+    drop_gone(&r);
+    bool is_cluster = is_one && r.n > 0 && owners_ask(cli, a->words[0], &r);
+    buf_init(&out, 0);
+    if (cli->is_json)
+        json_list(&out, &r);
+    else if (r.n == 0)
+        fprintf(stderr, is_one ? "no instances of %s\n" : "no services\n", is_one ? a->words[0] : "");
+    else if (is_one)
+        write_one(cli, a->words[0], &r, is_cluster, &out);
+    else
+        write_services(&r, &out);
+    status = cli_print(&out);
+    reply_fini(&r);
+    return status;
+}

@@ -1,0 +1,120 @@
+/* rollcall notify: who is told of failures; and a sample message, with all that was said if it does not arrive. */
+#include <string.h>
+
+#include "cli/cmd/table.h"
+#include "cli/json.h"
+#include "cli/screen.h"
+
+#define TEST_MS 125000 /* longer than the server tries */
+
+/* ── a sample ── */
+
+static void write_exchange(char *lines, struct buf *out)
+{
+    char *rest = lines;
+    for (char *line = strsep(&rest, "\n"); line != NULL; line = strsep(&rest, "\n")) {
+        if (line[0] == '\0' && rest == NULL)
+            break;
+        screen_text(out, line);
+        buf_putc(out, '\n');
+    }
+}
+
+static int show_test(const struct cli *cli, const struct reply *r)
+{
+    const struct reply *exchange = reply_field(r, "exchange");
+    bool is_delivered = reply_field_number(r, "delivered", 0) != 0;
+    const char *why = reply_field_text(r, "why", ""), *remedy = reply_field_text(r, "remedy", "");
+    struct buf out;
+    buf_init(&out, 0);
+    if (cli->is_json) {
+        json_fields(&out, r);
+        buf_putc(&out, '\n');
+    } else if (is_delivered) {
+        buf_puts(&out, "delivered to ");
+        screen_text(&out, why);
+        buf_printf(&out, " in %lld ms\n", (long long)reply_field_number(r, "ms", 0));
+    } else if (exchange != NULL && exchange->type == REPLY_TEXT) {
+        write_exchange(exchange->text, &out);
+    }
+    int status = cli_print(&out);
+    if (status != CLI_OK || is_delivered)
+        return status;
+    if (cli->is_json)
+        return CLI_REFUSED;
+    buf_init(&out, 0);
+    screen_text(&out, why);
+    buf_puts(&out, remedy[0] != '\0' ? "\nrollcall: " : "");
+    screen_text(&out, remedy);
+    status = cli_fail(CLI_REFUSED, "not delivered: %s", buf_cstr(&out));
+    buf_fini(&out);
+    return status;
+}
+
+static int test(struct cli *cli, const char *name)
+{
+    struct reply r;
+    const char *const words[] = {"NOTIFY", "TEST", name};
+    if (cli->client.timeout_ms == CLI_TIMEOUT_MS)
+        cli->client.timeout_ms = TEST_MS;
+    int status = cli_ask(cli, words, 3, REPLY_LIST, &r);
+    if (status != CLI_OK)
+        return status;
+    status = show_test(cli, &r);
+    reply_fini(&r);
+    return status;
+}
+
+/* ── the list ── */
+
+static void write_table(const struct reply *list, struct buf *out)
+{
+    struct screen_table t;
+    static const char *const heads[] = {"NAME", "SENT", "FAILED", "WAITING", "STATE"};
+    screen_table_init(&t, sizeof(heads) / sizeof(heads[0]), screen_has_color());
+    for (size_t i = 0; i < t.n_columns; i++)
+        screen_cell(&t, heads[i]);
+    for (size_t i = 0; i < list->n; i++) {
+        int64_t sent = reply_field_number(&list->items[i], "sent", 0);
+        screen_cell(&t, reply_field_text(&list->items[i], "name", "?"));
+        screen_cell_number(&t, sent);
+        screen_cell_number(&t, reply_field_number(&list->items[i], "failed", 0));
+        screen_cell_number(&t, reply_field_number(&list->items[i], "waiting", 0));
+        screen_cell(&t, reply_field_text(&list->items[i], "failing", sent > 0 ? "ok" : "-")); /* nobody knows yet */
+    }
+    screen_table_write(&t, out);
+    out->failed |= t.failed;
+    screen_table_fini(&t);
+}
+
+static int list(struct cli *cli)
+{
+    struct reply r;
+    struct buf out;
+    const char *const words[] = {"NOTIFY"};
+    int status = cli_ask(cli, words, 1, REPLY_LIST, &r);
+    if (status != CLI_OK)
+        return status;
+    buf_init(&out, 0);
+    if (cli->is_json)
+        json_list(&out, &r);
+    else if (r.n == 0)
+        fprintf(stderr, "nobody is told: there is no section [notify NAME]\n");
+    else
+        write_table(&r, &out);
+    status = cli_print(&out);
+    reply_fini(&r);
+    return status;
+}
+
+int verb_notify(struct cli *cli, struct args *a)
+{
+    int status = cli_words(cli, a, 0, 2);
+    if (status != CLI_OK)
+        return status;
+    if (a->n_words == 0)
+        return list(cli);
+    if (strcmp(a->words[0], "test") != 0 || a->n_words != 2)
+        return cli_usage(cli, "it is \"notify test NAME\", or \"notify\" alone");
+    return test(cli, a->words[1]);
+}

@@ -1,0 +1,215 @@
+/* rollcall restore: registers what a backup has and the registry has lost.
+ *
+ * The happy path: the file is read and checked; what is registered already is left alone, since it is newer; the rest
+ * is registered as `import` does it. But in a registry that is still the one which was backed up nothing is lost: what
+ * is missing there was deregistered, or nobody renewed its lease. That is said, and done only if it is asked for.
+ *
+ * What can go wrong: what can with an import. An instance may register itself between the look and our registration,
+ * and gets the description of the backup until it does so again. */
+#include <stdlib.h>
+#include <string.h>
+
+#include "cli/cmd/table.h"
+#include "cli/export/catalog.h"
+#include "cli/json.h"
+#include "cli/origin.h"
+#include "cli/registrar.h"
+
+#define LISTED_MAX 20 /* instances that are named one by one, unless in JSON */
+
+enum { KEY_DRY_RUN = 1, KEY_DEREGISTERED };
+
+const struct arg_row restore_options[] = {
+    {KEY_DRY_RUN, 'n', "dry-run", NULL, "only say what would be done"},
+    {KEY_DEREGISTERED, 0, "deregistered", NULL, "also register what was deregistered, or ended, since the backup"},
+    {0, 0, NULL, NULL, NULL},
+};
+
+struct restore {
+    struct registrar registrar;
+    struct service_file_item **sorted; /* of the file, as compared */
+    size_t n_present;
+    struct service_file gone; /* what stays deregistered */
+    bool is_dry, wants_deregistered, is_same;
+};
+
+/* ── what is there ── */
+
+static int compare(const void *a, const void *b)
+{
+    return service_file_compare(*(struct service_file_item *const *)a, *(struct service_file_item *const *)b);
+}
+
+static bool wants_all(void *arg, const struct catalog_instance *i)
+{
+    return true;
+}
+
+/* An item of the file that is there loses its line, by which choose() knows it. */
+static int take_service(void *arg, const struct catalog_service *s, struct err *e)
+{
+    struct restore *r = arg;
+    struct service_file_item key, *wanted = &key;
+    strcpy(key.service, s->folded);
+    for (size_t i = 0; i < s->n; i++) {
+        key.desc = s->instances[i].desc;
+        struct service_file_item **found =
+            bsearch(&wanted, r->sorted, r->registrar.file.n, sizeof(*r->sorted), compare);
+        r->n_present += found != NULL;
+        if (found != NULL)
+            (*found)->line = 0;
+    }
+    return 0;
+}
+
+/* Leaves in the file what is to be registered, and moves to `gone` what is not. */
+static int choose(struct restore *r)
+{
+    struct service_file *file = &r->registrar.file;
+    bool leaves = r->is_same && !r->wants_deregistered;
+    size_t kept = 0;
+    r->gone.items = calloc(file->n + 1, sizeof(*file->items));
+    if (r->gone.items == NULL)
+        return cli_fail(CLI_REFUSED, "out of memory");
+    for (size_t i = 0; i < file->n; i++)
+        if (file->items[i].line == 0)
+            description_unref(file->items[i].desc);
+        else if (leaves)
+            r->gone.items[r->gone.n++] = file->items[i];
+        else
+            file->items[kept++] = file->items[i];
+    file->n = kept;
+    return CLI_OK;
+}
+
+static int look(struct restore *r, struct client *c)
+{
+    const struct catalog_reader reader = {false, wants_all, take_service, r};
+    struct service_file *file = &r->registrar.file;
+    struct origin origin = {.id = ""};
+    struct err e = {.code = 0};
+    int rc = origin_read(c, &origin, &e);
+    /* who does not say which registry he has may have the same: then nothing comes back that should not */
+    r->is_same = origin.id[0] == '\0' || strcmp(origin.id, file->backup.registry) == 0;
+    r->sorted = malloc((file->n + 1) * sizeof(struct service_file_item *));
+    if (r->sorted == NULL)
+        return cli_fail(CLI_REFUSED, "out of memory");
+    for (size_t i = 0; i < file->n; i++)
+        r->sorted[i] = &file->items[i];
+    qsort(r->sorted, file->n, sizeof(*r->sorted), compare);
+    if (rc == 0)
+        rc = catalog_read(c, NULL, 0, &reader, &e);
+    return rc != 0 ? cli_fail_err(&e) : choose(r);
+}
+
+/* ── what is said ── */
+
+static void write_gone_json(const struct restore *r, struct buf *out)
+{
+    for (size_t i = 0; i < r->gone.n; i++) {
+        struct json j = json_line(out);
+        json_text(&j, "event", "deregistered");
+        json_text(&j, "service", r->gone.items[i].service);
+        json_text(&j, "id", r->gone.items[i].desc->id);
+        json_line_end(&j);
+    }
+}
+
+static void write_json(const struct restore *r, struct buf *out)
+{
+    const struct registrar *g = &r->registrar;
+    write_gone_json(r, out);
+    struct json j = json_line(out);
+    json_text(&j, "event", r->is_dry ? "checked" : "restored");
+    json_text(&j, "file", g->label);
+    json_text(&j, "time", g->file.backup.time);
+    json_text(&j, "registry", r->is_same ? "same" : "new");
+    json_int(&j, "present", (int64_t)r->n_present);
+    json_int(&j, "registered", (int64_t)(r->is_dry ? g->file.n : g->n_registered));
+    json_int(&j, "leased", (int64_t)g->n_leased);
+    json_int(&j, "deregistered", (int64_t)r->gone.n);
+    json_int(&j, "refused", (int64_t)g->n_refused);
+    json_line_end(&j);
+}
+
+static void write_gone(const struct restore *r, struct buf *out)
+{
+    const struct service_file *gone = &r->gone;
+    buf_printf(out, "%zu %s since, or nobody renewed %s lease, and stay%s away; --deregistered registers %s again:\n",
+               gone->n, gone->n == 1 ? "was deregistered" : "were deregistered", gone->n == 1 ? "its" : "their",
+               gone->n == 1 ? "s" : "", gone->n == 1 ? "it" : "them");
+    for (size_t i = 0; i < gone->n && i < LISTED_MAX; i++)
+        buf_printf(out, "  %s %s\n", gone->items[i].service, gone->items[i].desc->id);
+    if (gone->n > LISTED_MAX)
+        buf_printf(out, "  and %zu more; --json lists all\n", gone->n - LISTED_MAX);
+}
+
+static void write_text(const struct restore *r, struct buf *out)
+{
+    const struct registrar *g = &r->registrar;
+    size_t n = r->is_dry ? g->file.n : g->n_registered;
+    buf_printf(out, "backup of %s, %s\n", g->file.backup.time,
+               r->is_same ? "of this registry" : "of a registry that is no more, or another one");
+    buf_printf(out, "%zu instance%s registered already\n", r->n_present, r->n_present == 1 ? " is" : "s are");
+    if (g->file.n > 0 || r->gone.n == 0)
+        buf_printf(out, "%s %zu instance%s\n", r->is_dry ? "would register" : "registered", n, n == 1 ? "" : "s");
+    if (g->n_leased > 0)
+        buf_printf(out, "%zu of them have a lease and go when it is over, unless somebody renews it\n", g->n_leased);
+    if (r->gone.n > 0)
+        write_gone(r, out);
+}
+
+static int say_result(const struct restore *r)
+{
+    struct buf out;
+    buf_init(&out, 0);
+    if (r->registrar.cli->is_json)
+        write_json(r, &out);
+    else
+        write_text(r, &out);
+    int status = cli_print(&out);
+    int refused = registrar_end(&r->registrar);
+    return refused != CLI_OK ? refused : status;
+}
+
+/* ── the whole ── */
+
+static int restore(struct restore *r)
+{
+    struct client c;
+    struct err e = {.code = 0};
+    if (r->registrar.file.backup.registry[0] == '\0')
+        return cli_fail(CLI_REFUSED, "%s is no file of `rollcall backup`; `rollcall import` registers all that it has",
+                        r->registrar.label);
+    client_init(&c, &r->registrar.cli->client);
+    if (client_open(&c, &e) != 0)
+        return cli_fail_err(&e);
+    int status = look(r, &c);
+    if (status == CLI_OK && !r->is_dry)
+        status = registrar_run(&r->registrar, &c);
+    client_close(&c);
+    int said = r->gone.items != NULL ? say_result(r) : CLI_OK;
+    return status != CLI_OK ? status : said;
+}
+
+int verb_restore(struct cli *cli, struct args *a)
+{
+    struct restore r = {.registrar = {.cli = cli}};
+    const struct arg_row *row;
+    while ((row = cli_next(cli, a)) != NULL) {
+        r.is_dry |= row->key == KEY_DRY_RUN;
+        r.wants_deregistered |= row->key == KEY_DEREGISTERED;
+    }
+    if (a->failed)
+        return CLI_USAGE;
+    if (a->n_words != 1)
+        return cli_usage(cli, a->n_words < 1 ? "a file is needed; - is standard input" : "\"%s\" is too much",
+                         a->n_words > 1 ? a->words[1] : "");
+    int status = registrar_read(&r.registrar, a->words[0], NULL);
+    if (status == CLI_OK)
+        status = restore(&r);
+    free(r.sorted);
+    service_file_fini(&r.gone);
+    registrar_fini(&r.registrar);
+    return status;
+}

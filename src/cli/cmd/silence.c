@@ -1,0 +1,83 @@
+/* rollcall silence: nobody is told of a service for a while; and the list of those. */
+#include <stdio.h>
+#include <string.h>
+
+#include "base/buf.h"
+#include "base/duration.h"
+#include "cli/cmd/table.h"
+#include "cli/json.h"
+#include "cli/screen.h"
+
+enum { KEY_NOTE = 1 };
+
+const struct arg_row silence_options[] = {
+    {KEY_NOTE, 0, "note", "TEXT", "why, for who reads the list"},
+    {0, 0, NULL, NULL, NULL},
+};
+
+static void write_table(const struct reply *list, struct buf *out)
+{
+    struct screen_table t;
+    char left[DURATION_TEXT_MAX];
+    screen_table_init(&t, 3, false);
+    screen_cell(&t, "SERVICE");
+    screen_cell(&t, "LEFT");
+    screen_cell(&t, "NOTE");
+    for (size_t i = 0; i < list->n; i++) {
+        screen_cell(&t, reply_field_text(&list->items[i], "service", "?"));
+        screen_cell(&t, duration_tell((uint64_t)reply_field_number(&list->items[i], "left", 0) * 1000, left));
+        screen_cell(&t, reply_field_text(&list->items[i], "note", ""));
+    }
+    screen_table_write(&t, out);
+    out->failed |= t.failed;
+    screen_table_fini(&t);
+}
+
+static int list(const struct cli *cli, const struct reply *silences)
+{
+    struct buf out;
+    buf_init(&out, 0);
+    if (cli->is_json)
+        json_list(&out, silences);
+    else if (silences->n == 0)
+        fprintf(stderr, "nothing is silent\n");
+    else
+        write_table(silences, &out);
+    return cli_print(&out);
+}
+
+/* A misspelled name would let the phone ring on. Patterns name nobody, and who is not there may still come. */
+static void mention_nobody(struct cli *cli, const char *service)
+{
+    const char *const words[] = {"LIST", service};
+    struct reply r;
+    if (strpbrk(service, "*?[") != NULL || cli_ask(cli, words, 2, REPLY_LIST, &r) != CLI_OK)
+        return;
+    if (r.n == 0)
+        fprintf(stderr, "nobody is registered as %s now\n", service);
+    reply_fini(&r);
+}
+
+int verb_silence(struct cli *cli, struct args *a)
+{
+    const char *note = "";
+    struct reply r;
+    while (cli_next(cli, a) != NULL)
+        note = a->value;
+    int status = cli_words(cli, a, 0, 2);
+    if (status != CLI_OK)
+        return status;
+    if (a->n_words == 1)
+        return cli_usage(cli, "for how long?");
+    const char *const words[] = {"SILENCE", a->n_words > 0 ? a->words[0] : NULL, a->n_words > 0 ? a->words[1] : NULL,
+                                 note};
+    status = cli_ask(cli, words, a->n_words > 0 ? 4 : 1, a->n_words > 0 ? REPLY_TEXT : REPLY_LIST, &r);
+    if (status != CLI_OK)
+        return status;
+    if (a->n_words == 0)
+        status = list(cli, &r);
+    else
+        mention_nobody(cli, a->words[0]);
+    reply_fini(&r);
+    return status;
+}

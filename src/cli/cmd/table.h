@@ -1,0 +1,30 @@
+/* The functions of the verbs, one file each, and their options. */
+#ifndef CLI_CMD_TABLE_H
+#define CLI_CMD_TABLE_H
+
+#include "cli/cli.h"
+
+int verb_register(struct cli *cli, struct args *a);
+int verb_renew(struct cli *cli, struct args *a);
+int verb_deregister(struct cli *cli, struct args *a);
+int verb_drain(struct cli *cli, struct args *a);
+int verb_report(struct cli *cli, struct args *a);
+int verb_pick(struct cli *cli, struct args *a);
+int verb_ls(struct cli *cli, struct args *a);
+int verb_watch(struct cli *cli, struct args *a);
+int verb_events(struct cli *cli, struct args *a);
+int verb_silence(struct cli *cli, struct args *a);
+int verb_run(struct cli *cli, struct args *a);
+int verb_status(struct cli *cli, struct args *a);
+int verb_export(struct cli *cli, struct args *a);
+int verb_import(struct cli *cli, struct args *a);
+int verb_backup(struct cli *cli, struct args *a);
+int verb_restore(struct cli *cli, struct args *a);
+int verb_notify(struct cli *cli, struct args *a);
+int verb_doctor(struct cli *cli, struct args *a);
+
+extern const struct arg_row register_options[], deregister_options[], drain_options[], pick_options[], watch_options[],
+    events_options[], silence_options[], run_options[], export_options[], import_options[], restore_options[],
+    doctor_options[];
+
+#endif

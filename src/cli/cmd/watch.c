@@ -1,0 +1,101 @@
+/* rollcall watch: what is there, then every change, one line each, until it is interrupted. */
+#include <stdio.h>
+#include <string.h>
+
+#include "base/buf.h"
+#include "cli/cmd/table.h"
+#include "cli/json.h"
+#include "cli/screen.h"
+#include "cli/stream.h"
+
+#define FRAME_FIELDS 10
+
+enum { KEY_FROM = 1 };
+
+const struct arg_row watch_options[] = {
+    {KEY_FROM, 0, "from", "REVISION", "go on behind this revision, without what is there"},
+    {0, 0, NULL, NULL, NULL},
+};
+
+/* The fields of a frame, by their place. */
+enum { AT_TYPE, AT_REVISION, AT_KIND, AT_SERVICE, AT_ID, AT_OLD, AT_NEW, AT_ADDRESS, AT_PORT, AT_TIME };
+
+static void write_json(const struct reply *f, struct buf *out)
+{
+    static const char *const names[FRAME_FIELDS] = {
+        NULL, "revision", "kind", "service", "id", "old", "new", "address", "port", "time_us",
+    };
+    struct json j = json_line(out);
+    for (size_t i = AT_REVISION; i < FRAME_FIELDS; i++) {
+        json_name(&j, names[i]);
+        json_value(&j, &f->items[i]);
+    }
+    json_line_end(&j);
+}
+
+static void write_state(const char *state, bool has_color, struct buf *out)
+{
+    const char *color = has_color ? screen_color(state) : "";
+    buf_puts(out, color);
+    screen_text(out, state);
+    buf_puts(out, color[0] != '\0' ? SCREEN_PLAIN : "");
+}
+
+/* 12:00:01  registered  web 10-0-0-5-8080  10.0.0.5:8080  starting -> passing */
+static void write_text(const struct reply *f, struct buf *out)
+{
+    bool has_color = screen_has_color();
+    const char *old = f->items[AT_OLD].text, *new = f->items[AT_NEW].text;
+    screen_time(out, f->items[AT_TIME].number, false);
+    buf_printf(out, "  %-12s  ", f->items[AT_KIND].text);
+    screen_text(out, f->items[AT_SERVICE].text);
+    buf_putc(out, ' ');
+    screen_text(out, f->items[AT_ID].text);
+    buf_puts(out, "  ");
+    screen_endpoint(out, f->items[AT_ADDRESS].text, f->items[AT_PORT].number);
+    buf_puts(out, "  ");
+    if (strcmp(old, "none") != 0 && strcmp(old, new) != 0) {
+        write_state(old, has_color, out);
+        buf_puts(out, " -> ");
+    }
+    write_state(strcmp(new, "none") == 0 ? "gone" : new, has_color, out);
+    buf_putc(out, '\n');
+}
+
+static bool is_frame(const struct reply *f)
+{
+    if (f->type != REPLY_LIST || f->n < FRAME_FIELDS)
+        return false;
+    for (size_t i = 0; i < FRAME_FIELDS; i++) {
+        bool is_number = i == AT_REVISION || i == AT_PORT || i == AT_TIME;
+        if (f->items[i].type != (is_number ? REPLY_NUMBER : REPLY_TEXT))
+            return false;
+    }
+    return true;
+}
+
+static int show(const struct cli *cli, const struct reply *f)
+{
+    struct buf out;
+    if (!is_frame(f))
+        return CLI_OK; /* "live", and what later versions may add */
+    buf_init(&out, 0);
+    if (cli->is_json)
+        write_json(f, &out);
+    else
+        write_text(f, &out);
+    return cli_print(&out);
+}
+
+int verb_watch(struct cli *cli, struct args *a)
+{
+    struct stream s = {.cli = cli, .words = {"WATCH"}, .n_words = 1, .show = show};
+    while (cli_next(cli, a) != NULL)
+        snprintf(s.from, sizeof(s.from), "%s", a->value);
+    int status = cli_words(cli, a, 0, 1);
+    if (status != CLI_OK)
+        return status;
+    if (a->n_words > 0)
+        s.words[s.n_words++] = a->words[0];
+    return stream_run(&s);
+}

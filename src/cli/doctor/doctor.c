@@ -1,0 +1,252 @@
+/* Findings as text or JSON, written as they come, so that a slow step keeps nobody waiting for the others; and what
+ * several checks need. */
+#include "config.h" /* _GNU_SOURCE */
+
+#include "cli/doctor/doctor.h"
+
+#include <errno.h>
+#include <limits.h>
+#include <stdarg.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/socket.h>
+#include <sys/un.h>
+#include <unistd.h>
+
+#include "base/must.h"
+#include "cli/doctor/snippet.h"
+#include "cli/json.h"
+#include "cli/origin.h"
+#include "cli/screen.h"
+
+#define TEXT_MAX    1024
+#define STATE_WIDTH 8
+#define CHECK_WIDTH 11
+
+static const char *const state_names[] = {"ok", "warning", "wrong"};
+
+/* ── findings ── */
+
+void doctor_advise(struct doctor *d, const char *snippet)
+{
+    char config[PATH_MAX];
+    const struct snippet_values v = {.domain = d->domain, .address = d->address, .port = d->port, .config = config};
+    struct buf text;
+    doctor_config_path(d, config);
+    buf_init(&text, 0);
+    must(snippet_find(snippet, &text));
+    snippet_fill(buf_cstr(&text), &v, &d->advice);
+    buf_fini(&text);
+}
+
+/* --dev: no unit has started it, and it reads no file of its own accord. */
+static bool is_dev(struct doctor *d)
+{
+    return strstr(buf_cstr(&d->info), "\ndev:1\r\n") != NULL;
+}
+
+void doctor_config_path(struct doctor *d, char out[PATH_MAX])
+{
+    origin_find_line(buf_cstr(&d->info), "config_file", out, PATH_MAX);
+    if (out[0] == '\0')
+        strcpy(out, is_dev(d) ? "rollcalld.conf" : ROLLCALL_CONFIG);
+}
+
+void doctor_advise_config(struct doctor *d, const char *how)
+{
+    char path[PATH_MAX];
+    bool has_none = strstr(buf_cstr(&d->info), "\nconfig_file:\r\n") != NULL; /* and looks for it when it starts */
+    doctor_config_path(d, path);
+    buf_printf(&d->advice, "# File: %s\n# Then: ", path);
+    if (is_dev(d))
+        buf_printf(&d->advice, "rollcalld --dev --config %s\n", path);
+    else
+        buf_printf(&d->advice, "systemctl %s rollcalld\n", has_none ? "restart" : how);
+}
+
+void doctor_advise_listen(struct doctor *d, const char *address)
+{
+    char list[DOCTOR_LISTEN_MAX];
+    bool is_v6 = strchr(address, ':') != NULL;
+    origin_find_line(buf_cstr(&d->info), "dns_listen", list, sizeof(list));
+    doctor_advise_config(d, "restart");
+    buf_printf(&d->advice, "[dns]\nlisten = %s%s%s%s%s:53\n", list, list[0] != '\0' ? ", " : "", is_v6 ? "[" : "",
+               address, is_v6 ? "]" : "");
+}
+
+void doctor_advise_allow(struct doctor *d, const char *section, const char *others)
+{
+    char own[CLIENT_ADDRESS_MAX];
+    struct client c = {.fd = client_connect(d->address, d->port, d->cli->client.timeout_ms, NULL)};
+    client_own_address(&c, own);
+    if (c.fd >= 0)
+        close(c.fd);
+    doctor_advise_config(d, "reload");
+    buf_printf(&d->advice, "# this host, beside the networks that the line has already\n[%s]\nallow = %s%s\n", section,
+               others, own);
+}
+
+static void write_json(const struct doctor *d, enum doctor_state state, const char *what, const struct snippet *fix,
+                       struct buf *out)
+{
+    buf_puts(out, d->n_findings > 0 ? ",\n " : " ");
+    struct json j = json_begin(out, false);
+    json_open(&j, NULL, '{');
+    json_text(&j, "check", d->check);
+    json_text(&j, "state", state_names[state]);
+    json_text(&j, "what", what);
+    if (fix->file != NULL)
+        json_text(&j, "file", fix->file);
+    if (fix->lines[0] != '\0')
+        json_text(&j, fix->file != NULL ? "lines" : "advice", fix->lines);
+    if (fix->command != NULL)
+        json_text(&j, "command", fix->command);
+    json_close(&j, '}');
+}
+
+static void write_text(const struct doctor *d, enum doctor_state state, const char *what, const struct snippet *fix,
+                       struct buf *out)
+{
+    const char *color = screen_has_color() ? screen_color(state_names[state]) : "";
+    buf_printf(out, "%s%-*s%s %-*s ", color, STATE_WIDTH, state_names[state], color[0] != '\0' ? SCREEN_PLAIN : "",
+               CHECK_WIDTH, d->check);
+    screen_text(out, what);
+    buf_putc(out, '\n');
+    if (fix->file != NULL)
+        buf_printf(out, "%*s in %s:\n", STATE_WIDTH, "", fix->file);
+    for (const char *at = fix->lines; *at != '\0'; at += strcspn(at, "\n"), at += *at == '\n')
+        buf_printf(out, "%*s%.*s\n", *at == '\n' ? 0 : STATE_WIDTH + (fix->file != NULL ? 5 : 1), "",
+                   (int)strcspn(at, "\n"), at);
+    if (fix->command != NULL)
+        buf_printf(out, "%*s %s%s\n", STATE_WIDTH, "", fix->file != NULL ? "then: " : "run: ", fix->command);
+}
+
+void doctor_say(struct doctor *d, enum doctor_state state, const char *fmt, ...)
+{
+    char what[TEXT_MAX];
+    struct snippet fix;
+    struct buf out;
+    va_list args;
+    va_start(args, fmt);
+    vsnprintf(what, sizeof(what), fmt, args);
+    va_end(args);
+    (void)buf_cstr(&d->advice);
+    snippet_split(d->advice.len > 0 ? (char *)d->advice.data : (char[]){""}, &fix);
+    buf_init(&out, 0);
+    (d->cli->is_json ? write_json : write_text)(d, state, what, &fix, &out);
+    d->is_output_lost |= d->advice.failed || !screen_print(&out);
+    buf_fini(&out);
+    buf_reset(&d->advice);
+    d->n_findings++;
+    d->worst = state > d->worst ? state : d->worst;
+}
+
+/* ── the host ── */
+
+FILE *doctor_open(const struct doctor *d, const char *path)
+{
+    char full[PATH_MAX];
+    snprintf(full, sizeof(full), "%s%s", d->root, path);
+    return fopen(full, "re");
+}
+
+bool doctor_read(const struct doctor *d, const char *path, char out[DOCTOR_FILE_MAX])
+{
+    FILE *f = doctor_open(d, path);
+    size_t n = f != NULL ? fread(out, 1, DOCTOR_FILE_MAX - 1, f) : 0;
+    out[n] = '\0';
+    if (f != NULL)
+        fclose(f);
+    return f != NULL;
+}
+
+bool doctor_is_alive(const struct doctor *d, const char *path)
+{
+    struct sockaddr_un a = {.sun_family = AF_UNIX};
+    int len = snprintf(a.sun_path, sizeof(a.sun_path), "%s%s", d->root, path);
+    int fd = socket(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
+    bool is_alive =
+        fd >= 0 && (size_t)len < sizeof(a.sun_path) &&
+        (connect(fd, (const struct sockaddr *)&a, sizeof(a)) == 0 || errno == EAGAIN); /* its queue is full */
+    if (fd >= 0)
+        close(fd);
+    return is_alive;
+}
+
+/* ── questions ── */
+
+int doctor_ask(const struct doctor *d, struct dns_query q, struct dns_response *out, struct err *e)
+{
+    q.port = q.address == NULL ? d->port : "53";
+    q.address = q.address == NULL ? d->address : q.address;
+    q.class = q.class == 0 ? DNS_IN : q.class;
+    q.timeout_ms = d->cli->client.timeout_ms;
+    return dns_query(&q, out, e);
+}
+
+void doctor_reason(struct dns_response *r, char out[DOCTOR_NAME_MAX])
+{
+    const char *reason = buf_cstr(&r->reason);
+    if (strncmp(reason, "0 (", 3) == 0) /* "other": the words are all it says */
+        snprintf(out, DOCTOR_NAME_MAX, "%.*s", (int)strcspn(reason + 3, ")"), reason + 3);
+    else
+        snprintf(out, DOCTOR_NAME_MAX, "%s%s%s", r->status, reason[0] != '\0' ? ", EDE " : "", reason);
+}
+
+/* What Extended DNS Errors, "18", say of a failure. */
+static int code_of(const char *reason)
+{
+    switch (atoi(reason)) {
+    case EDE_PROHIBITED:
+        return ERR_NOAUTH;
+    case EDE_NOT_READY:
+        return ERR_UNAVAILABLE;
+    default:
+        return ERR_NOTFOUND;
+    }
+}
+
+bool doctor_knows_domain(const struct doctor *d, const char *address, struct err *why)
+{
+    struct dns_response r;
+    if (doctor_ask(d, (struct dns_query){.address = address, .name = d->domain, .type = DNS_SOA}, &r, why) != 0)
+        return false;
+    bool knows = dns_response_has(&r, "SOA");
+    char reason[DOCTOR_NAME_MAX];
+    doctor_reason(&r, reason);
+    if (!knows)
+        (void)err_set(why, code_of(buf_cstr(&r.reason)), "%s", reason);
+    dns_response_fini(&r);
+    return knows;
+}
+
+void doctor_find_program(const struct doctor *d, const char *address, char out[DOCTOR_NAME_MAX])
+{
+    const struct dns_query q = {.address = address, .name = "version.bind", .type = DNS_TXT, .class = DNS_CH};
+    struct dns_response r;
+    out[0] = '\0';
+    if (doctor_ask(d, q, &r, NULL) != 0)
+        return;
+    const char *text = strstr(buf_cstr(&r.text), "TXT\t\"");
+    if (text != NULL)
+        snprintf(out, DOCTOR_NAME_MAX, "%.*s", (int)strcspn(text + 5, "\""), text + 5);
+    dns_response_fini(&r);
+}
+
+bool doctor_is_loopback(const char *address)
+{
+    return strncmp(address, "127.", 4) == 0 || strcmp(address, "::1") == 0;
+}
+
+bool doctor_split_address(const char *text, size_t len, char host[CLIENT_ADDRESS_MAX], char port[DOCTOR_PORT_MAX])
+{
+    char all[CLIENT_ADDRESS_MAX + DOCTOR_PORT_MAX];
+    if (len >= sizeof(all))
+        return false;
+    snprintf(all, sizeof(all), "%.*s", (int)len, text);
+    strcpy(port, "53");
+    bool is_bare_v6 = all[0] != '[' && strchr(all, ':') != strrchr(all, ':');
+    if (all[0] == '[')
+        return sscanf(all, "[%63[0-9a-fA-F:.%%a-z]]:%7[0-9]", host, port) >= 1;
+    return sscanf(all, is_bare_v6 ? "%63s" : "%63[0-9.]:%7[0-9]", host, port) >= 1;
+}

@@ -1,0 +1,234 @@
+/* What this host does with a name before a question leaves it. */
+#include "config.h" /* _GNU_SOURCE */
+
+#include "cli/doctor/doctor.h"
+
+#include <stdio.h>
+#include <string.h>
+#include <strings.h>
+
+#include "cli/origin.h"
+
+#define RESOLVED_STUB   "127.0.0.53"
+#define RESOLVED_SOCKET "/run/systemd/resolve/io.systemd.Resolve"
+#define NSCD_SOCKET     "/run/nscd/socket"
+
+/* ── nsswitch.conf ── */
+
+static void check_resolved(struct doctor *d)
+{
+    struct err why = {.code = 0};
+    if (doctor_knows_domain(d, RESOLVED_STUB, &why)) {
+        doctor_say(d, DOCTOR_OK, "`resolve`: systemd-resolved decides, and it knows %s", d->domain);
+        return;
+    }
+    doctor_advise(d, "resolved");
+    doctor_say(d, why.code == ERR_NOTFOUND ? DOCTOR_WRONG : DOCTOR_WARNING, /* DNSStubListener=no: nobody can ask it */
+               "`resolve`: systemd-resolved decides whatever resolv.conf says, and does not know %s: %s", d->domain,
+               why.text);
+}
+
+void doctor_nsswitch(struct doctor *d)
+{
+    char text[DOCTOR_FILE_MAX], own_name[DOCTOR_NAME_MAX], name[DOCTOR_NAME_MAX + 8];
+    struct hosts_path path;
+    (void)doctor_read(d, "/etc/hostname", text);
+    snprintf(own_name, sizeof(own_name), "%.*s", (int)strcspn(text, "\n"), text);
+    snprintf(name, sizeof(name), "name.%s", d->domain);
+    const struct hosts_question q = {
+        .name = d->service[0] != '\0' ? d->service : name,
+        .own_name = own_name,
+        .is_resolved_active = doctor_is_alive(d, RESOLVED_SOCKET),
+    };
+    (void)doctor_read(d, "/etc/nsswitch.conf", text);
+    hosts_path_find(text, &q, &path);
+    if (path.end == HOSTS_STOPPED || path.end == HOSTS_NOBODY) {
+        doctor_advise(d, "nsswitch");
+        if (path.end == HOSTS_NOBODY)
+            doctor_say(d, DOCTOR_WRONG, "the line `hosts:` has no `dns`: programs never ask a name server");
+        else
+            doctor_say(d, DOCTOR_WRONG, "`%s` decides about %s, and DNS is not asked", path.module, q.name);
+        return;
+    }
+    if (path.slow[0] != '\0') {
+        doctor_advise(d, "nsswitch");
+        doctor_say(d, DOCTOR_WARNING, "`%s` asks the neighbours for names under .local first, and waits for them",
+                   path.slow);
+    }
+    if (path.end == HOSTS_RESOLVE)
+        check_resolved(d);
+    else if (path.slow[0] == '\0')
+        doctor_say(d, DOCTOR_OK, "`hosts:` leaves %s to DNS", q.name);
+}
+
+/* ── hosts ── */
+
+static bool has_name(char *line, const char *name)
+{
+    char *rest = NULL;
+    line[strcspn(line, "#\n")] = '\0';
+    for (char *word = strtok_r(line, " \t", &rest); (word = strtok_r(NULL, " \t", &rest)) != NULL;)
+        if (strcasecmp(word, name) == 0)
+            return true;
+    return false;
+}
+
+void doctor_hosts(struct doctor *d)
+{
+    char line[4096];
+    FILE *f = doctor_open(d, "/etc/hosts");
+    while (f != NULL && d->service[0] != '\0' && fgets(line, sizeof(line), f) != NULL) {
+        if (!has_name(line, d->service))
+            continue;
+        buf_printf(&d->advice, "Delete %s from /etc/hosts.\n", d->service);
+        doctor_say(d, DOCTOR_WRONG, "/etc/hosts says that %s is %s, and DNS is not asked", d->service, line);
+        break;
+    }
+    if (f != NULL)
+        fclose(f);
+}
+
+/* ── resolv.conf ── */
+
+/* A resolver of this host should ask rollcalld for the domain. */
+static void advise_program(struct doctor *d, const char *server)
+{
+    static const struct {
+        const char *program, *snippet;
+    } programs[] = {{"dnsmasq", "dnsmasq"}, {"unbound", "unbound"}, {"CoreDNS", "coredns"}, {"9.", "bind"}};
+    char program[DOCTOR_NAME_MAX] = "";
+    doctor_find_program(d, server, program);
+    for (size_t i = 0; i < sizeof(programs) / sizeof(programs[0]); i++) {
+        if (strncmp(program, programs[i].program, strlen(programs[i].program)) == 0) {
+            doctor_advise(d, programs[i].snippet);
+            return;
+        }
+    }
+    buf_printf(&d->advice,
+               "Let the program that answers there ask %s port %s for %s: `rollcall doctor --snippet PROGRAM`.\n",
+               d->address, d->port, d->domain);
+}
+
+void doctor_find_upstreams(struct doctor *d, char out[DOCTOR_LISTEN_MAX])
+{
+    const char *info = buf_cstr(&d->info);
+    char files[DOCTOR_LISTEN_MAX], path[PATH_MAX], upstream[CLIENT_ADDRESS_MAX + 16], *rest = NULL;
+    bool is_by_file = false;
+    size_t len = 0;
+    out[0] = '\0';
+    snprintf(path, sizeof(path), "%s/etc/resolv.conf", d->root);
+    origin_find_line(info, "upstream_files", files, sizeof(files));
+    for (const char *file = strtok_r(files, ",", &rest); file != NULL; file = strtok_r(NULL, ",", &rest))
+        is_by_file |= strcmp(file, path) == 0;
+    for (size_t i = 0; d->is_own_host && is_by_file && i < d->resolv.n_servers; i++) {
+        const char *server = d->resolv.servers[i];
+        snprintf(upstream, sizeof(upstream), strchr(server, ':') != NULL ? "address=[%s]:53," : "address=%s:53,",
+                 server);
+        if (strstr(info, upstream) != NULL) /* and not rollcalld itself */
+            len += (size_t)snprintf(out + len, DOCTOR_LISTEN_MAX - len, "%s%s", len > 0 ? ", " : "", server);
+    }
+}
+
+/* resolv.conf should name rollcalld alone; a finding of its own says what that needs first. */
+static void advise_alone(struct doctor *d)
+{
+    char upstreams[DOCTOR_LISTEN_MAX];
+    doctor_find_upstreams(d, upstreams);
+    if (upstreams[0] != '\0') {
+        doctor_advise_config(d, "reload");
+        buf_printf(&d->advice, "[forward]\nupstreams = %s\n", upstreams);
+        doctor_say(d, DOCTOR_WARNING,
+                   "do this first: rollcalld sends all other names to the servers of resolv.conf, "
+                   "which will not stand there any more");
+    }
+    doctor_advise(d, d->resolv.is_of_networkmanager ? "networkmanager" : "resolv");
+}
+
+/* For whoever decides what this name server knows; `why` it does not know the domain. */
+static void advise_for(struct doctor *d, const char *server, const struct err *why)
+{
+    if (strcmp(server, RESOLVED_STUB) == 0)
+        doctor_advise(d, "resolved");
+    else if (doctor_is_loopback(server) && why->code == ERR_NOTFOUND)
+        advise_program(d, server);
+    else if (strcmp(d->port, "53") != 0)
+        doctor_advise_listen(d, d->address); /* resolv.conf knows no ports */
+    else
+        advise_alone(d);
+}
+
+void doctor_advise_search(struct doctor *d)
+{
+    if (strcmp(d->resolv.servers[0], RESOLVED_STUB) == 0)
+        buf_printf(&d->advice,
+                   "# File: /etc/systemd/resolved.conf.d/zz-rollcall.conf\n# Then: systemctl restart systemd-resolved\n"
+                   "# in place of Domains=~%s\nDomains=%s\n",
+                   d->domain, d->domain);
+    else if (d->resolv.is_of_networkmanager)
+        doctor_advise(d, "networkmanager");
+    else
+        buf_printf(&d->advice, "# File: /etc/resolv.conf\nsearch %s\n", d->domain);
+}
+
+static void check_options(struct doctor *d)
+{
+    unsigned dots = 0;
+    for (const char *at = d->domain; *at != '\0'; at++)
+        dots += *at == '.';
+    if (d->resolv.ndots <= dots + 1 || strcmp(d->resolv.search, " ") == 0)
+        return;
+    buf_printf(&d->advice, "# File: /etc/resolv.conf\noptions ndots:1\n");
+    doctor_say(d, DOCTOR_WARNING,
+               "ndots:%u: names of services are first asked for with each domain of `search` behind them",
+               d->resolv.ndots);
+}
+
+void doctor_resolv(struct doctor *d)
+{
+    const struct resolv_conf *r = &d->resolv;
+    struct err why = {.code = 0};
+    size_t known = 0;
+    if (r->invalid[0] != '\0') {
+        advise_for(d, "", &why);
+        doctor_say(d, DOCTOR_WRONG, "`nameserver %s` is passed over: it should be an address, without a port",
+                   r->invalid);
+        return;
+    }
+    for (; known < r->n_servers && known < RESOLV_SERVERS_USED; known++) {
+        const char *server = r->servers[known];
+        if (doctor_knows_domain(d, server, &why))
+            continue;
+        advise_for(d, server, &why);
+        if (known == 0)
+            doctor_say(d, DOCTOR_WRONG, "the name server %s does not know %s: %s", server, d->domain, why.text);
+        else
+            doctor_say(d, DOCTOR_WARNING, "the name server %s does not know %s (%s), and some programs ask all at once",
+                       server, d->domain, why.text);
+        return;
+    }
+    doctor_say(d, DOCTOR_OK, "%s %s %s", r->servers[0], known > 1 ? "and the others know" : "knows", d->domain);
+    check_options(d);
+}
+
+/* ── nscd ── */
+
+/* "enable-cache hosts no" */
+static bool keeps_hosts(const struct doctor *d)
+{
+    char text[DOCTOR_FILE_MAX], word[8], *rest = NULL;
+    bool keeps = false;
+    (void)doctor_read(d, "/etc/nscd.conf", text);
+    for (char *line = strtok_r(text, "\n", &rest); line != NULL; line = strtok_r(NULL, "\n", &rest))
+        if (sscanf(line, " enable-cache hosts %7s", word) == 1)
+            keeps = strcmp(word, "yes") == 0;
+    return keeps;
+}
+
+void doctor_nscd(struct doctor *d)
+{
+    if (!doctor_is_alive(d, NSCD_SOCKET) || !keeps_hosts(d))
+        return;
+    buf_printf(&d->advice, "# File: /etc/nscd.conf\n# Then: systemctl restart nscd\nenable-cache hosts no\n");
+    doctor_say(d, DOCTOR_WARNING,
+               "nscd keeps answers, also that a service does not exist, when the registry has changed");
+}

@@ -1,0 +1,154 @@
+/* Both files by the rules of glibc: the last `search` holds, a module's answer goes on to the next one unless the list
+ * says otherwise, and a module that does not answer for a name at all is "unavailable".
+ *
+ * nss-mdns asks the neighbours for names under .local. Its modules called `minimal` take only those of two labels, so
+ * that web.service.local is left to DNS; the others take them all. */
+#include "config.h" /* _GNU_SOURCE */
+
+#include "cli/doctor/host_files.h"
+
+#include <arpa/inet.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <strings.h>
+
+#define BLANKS " \t\r"
+
+/* ── resolv.conf ── */
+
+static void add_server(struct resolv_conf *r, const char *text)
+{
+    char plain[RESOLV_ADDRESS_MAX];
+    unsigned char bytes[16];
+    snprintf(plain, sizeof(plain), "%.*s", (int)strcspn(text, "%"), text); /* fe80::1%eth0 */
+    if (inet_pton(AF_INET, plain, bytes) != 1 && inet_pton(AF_INET6, plain, bytes) != 1)
+        snprintf(r->invalid, sizeof(r->invalid), "%s", text);
+    else if (r->n_servers < RESOLV_SERVERS_MAX)
+        snprintf(r->servers[r->n_servers++], RESOLV_ADDRESS_MAX, "%s", text);
+}
+
+static void set_search(struct resolv_conf *r, char **rest)
+{
+    size_t len = 1;
+    strcpy(r->search, " ");
+    for (char *word; (word = strtok_r(NULL, BLANKS, rest)) != NULL && len + strlen(word) + 2 < sizeof(r->search);)
+        len += (size_t)sprintf(r->search + len, "%s ", word);
+}
+
+static void set_options(struct resolv_conf *r, char **rest)
+{
+    for (char *word; (word = strtok_r(NULL, BLANKS, rest)) != NULL;)
+        if (strncmp(word, "ndots:", 6) == 0)
+            r->ndots = (unsigned)strtoul(word + 6, NULL, 10);
+}
+
+void resolv_conf_read(char *text, struct resolv_conf *out)
+{
+    char *lines = NULL;
+    *out = (struct resolv_conf){.ndots = 1, .search = " "};
+    for (char *line = strtok_r(text, "\n", &lines); line != NULL; line = strtok_r(NULL, "\n", &lines)) {
+        char *rest = NULL;
+        if (line[0] == '#' || line[0] == ';') {
+            out->is_of_networkmanager |= strstr(line, "NetworkManager") != NULL;
+            continue;
+        }
+        const char *key = strtok_r(line, BLANKS, &rest);
+        if (key == NULL)
+            continue;
+        if (strcmp(key, "nameserver") == 0) {
+            const char *server = strtok_r(NULL, BLANKS, &rest);
+            add_server(out, server != NULL ? server : "");
+        } else if (strcmp(key, "search") == 0 || strcmp(key, "domain") == 0) {
+            set_search(out, &rest);
+        } else if (strcmp(key, "options") == 0) {
+            set_options(out, &rest);
+        }
+    }
+    if (out->n_servers == 0)
+        add_server(out, "127.0.0.1");
+}
+
+/* ── nsswitch.conf ── */
+
+enum status { SUCCESS, NOTFOUND, UNAVAIL };
+static const char *const status_names[] = {"SUCCESS", "NOTFOUND", "UNAVAIL"};
+
+static bool is_for_neighbours(const char *name, bool is_minimal)
+{
+    size_t len = strlen(name), labels = 1;
+    for (const char *at = name; *at != '\0'; at++)
+        labels += *at == '.';
+    return len > 6 && strcasecmp(name + len - 6, ".local") == 0 && (!is_minimal || labels == 2);
+}
+
+/* What a module says of a name that only DNS knows. */
+static enum status module_status(const char *module, const struct hosts_question *q)
+{
+    if (strcmp(module, "dns") == 0)
+        return SUCCESS;
+    if (strcmp(module, "resolve") == 0)
+        return q->is_resolved_active ? SUCCESS : UNAVAIL;
+    if (strcmp(module, "myhostname") == 0)
+        return strcasecmp(q->own_name, q->name) == 0 ? SUCCESS : NOTFOUND;
+    if (strncmp(module, "mdns", 4) == 0)
+        return is_for_neighbours(q->name, strstr(module, "_minimal") != NULL) ? NOTFOUND : UNAVAIL;
+    return NOTFOUND;
+}
+
+/* "[NOTFOUND=return]", "[!UNAVAIL=return SUCCESS=continue]" behind a module: does the search end there? */
+static bool is_end(char *actions, enum status status)
+{
+    bool ends = status == SUCCESS;
+    char *rest = NULL;
+    for (char *word = strtok_r(actions, "[] \t\r", &rest); word != NULL; word = strtok_r(NULL, "[] \t\r", &rest)) {
+        bool is_not = word[0] == '!';
+        size_t len = strcspn(word, "=");
+        const char *name = word + is_not;
+        bool is_same =
+            strlen(status_names[status]) == len - is_not && strncasecmp(name, status_names[status], len - is_not) == 0;
+        if (word[len] == '=' && is_same != is_not)
+            ends = strcasecmp(word + len + 1, "return") == 0;
+    }
+    return ends;
+}
+
+static void follow(char *at, const struct hosts_question *q, struct hosts_path *out)
+{
+    while (*(at += strspn(at, BLANKS)) != '\0') {
+        char module[sizeof(out->module)], actions[256] = "";
+        size_t len = strcspn(at, BLANKS "[");
+        snprintf(module, sizeof(module), "%.*s", (int)len, at);
+        at += len + strspn(at + len, BLANKS);
+        if (*at == '[') {
+            len = strcspn(at, "]");
+            snprintf(actions, sizeof(actions), "%.*s", (int)len, at);
+            at += len + (at[len] == ']');
+        }
+        enum status status = module_status(module, q);
+        if (status == NOTFOUND && strncmp(module, "mdns", 4) == 0)
+            snprintf(out->slow, sizeof(out->slow), "%s", module);
+        if (!is_end(actions, status))
+            continue;
+        snprintf(out->module, sizeof(out->module), "%s", module);
+        out->end = strcmp(module, "dns") == 0       ? HOSTS_DNS
+                   : strcmp(module, "resolve") == 0 ? HOSTS_RESOLVE
+                                                    : HOSTS_STOPPED;
+        return;
+    }
+}
+
+void hosts_path_find(char *text, const struct hosts_question *q, struct hosts_path *out)
+{
+    char *lines = NULL, fallback[] = "files dns"; /* where the file has no such line */
+    *out = (struct hosts_path){.end = HOSTS_NOBODY};
+    for (char *line = strtok_r(text, "\n", &lines); line != NULL; line = strtok_r(NULL, "\n", &lines)) {
+        line += strspn(line, BLANKS);
+        line[strcspn(line, "#")] = '\0';
+        if (strncmp(line, "hosts:", 6) == 0) {
+            follow(line + 6, q, out);
+            return;
+        }
+    }
+    follow(fallback, q, out);
+}

@@ -1,0 +1,189 @@
+/* The real thing: a child asks the C library, as every program does, and is ended if that takes too long. What it is
+ * told must be what the server says. */
+#include "config.h" /* _GNU_SOURCE */
+
+#include "cli/doctor/doctor.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <netdb.h>
+#include <poll.h>
+#include <signal.h>
+#include <string.h>
+#include <sys/socket.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+#include "base/clock.h"
+
+/* ── the C library ── */
+
+/* In the child: a line for each address, or what is wrong behind a '!'. */
+static _Noreturn void look_up(const char *name, int fd)
+{
+    const struct addrinfo hints = {.ai_socktype = SOCK_STREAM};
+    struct addrinfo *found = NULL;
+    char text[NI_MAXHOST];
+    int failure = getaddrinfo(name, NULL, &hints, &found);
+    if (failure != 0)
+        dprintf(fd, "!%s\n", gai_strerror(failure));
+    for (const struct addrinfo *at = found; at != NULL; at = at->ai_next)
+        if (getnameinfo(at->ai_addr, at->ai_addrlen, text, sizeof(text), NULL, 0, NI_NUMERICHOST) == 0)
+            dprintf(fd, "%s\n", text);
+    _exit(0);
+}
+
+static void read_lines(int fd, uint64_t end_ms, struct buf *out)
+{
+    struct pollfd p = {.fd = fd, .events = POLLIN};
+    for (;;) {
+        uint64_t now = clock_mono_ms();
+        char piece[1024];
+        int n = poll(&p, 1, now < end_ms ? (int)(end_ms - now) : 0);
+        ssize_t len = n > 0 ? read(fd, piece, sizeof(piece)) : -1;
+        if (len > 0)
+            buf_append(out, piece, (size_t)len);
+        else if (n == 0)
+            buf_puts(out, "!no answer in time\n");
+        if (n == 0 || len == 0 || (len < 0 && errno != EINTR))
+            return;
+    }
+}
+
+static void ask_library(const struct doctor *d, const char *name, struct buf *out)
+{
+    int ends[2];
+    buf_init(out, 0);
+    if (pipe2(ends, O_CLOEXEC) != 0) {
+        buf_printf(out, "!%s\n", strerror(errno));
+        return;
+    }
+    pid_t pid = fork();
+    if (pid == 0)
+        look_up(name, ends[1]);
+    close(ends[1]);
+    read_lines(ends[0], clock_mono_ms() + d->cli->client.timeout_ms, out);
+    close(ends[0]);
+    if (pid > 0) {
+        kill(pid, SIGKILL);
+        while (waitpid(pid, NULL, 0) < 0 && errno == EINTR)
+            continue;
+    }
+}
+
+/* ── the server ── */
+
+/* All addresses of the name, over TCP, where answers are whole; and why there are none. */
+static void ask_server(const struct doctor *d, struct buf *out, char why[DOCTOR_NAME_MAX])
+{
+    static const uint16_t types[] = {DNS_SRV, DNS_A, DNS_AAAA};
+    buf_init(out, 0);
+    buf_putc(out, '\n');
+    for (size_t i = 0; i < sizeof(types) / sizeof(types[0]); i++) {
+        struct dns_response r;
+        struct err e = {.code = 0};
+        if (doctor_ask(d, (struct dns_query){.name = d->service, .type = types[i], .is_tcp = true}, &r, &e) != 0) {
+            snprintf(why, DOCTOR_NAME_MAX, "%s", e.text);
+            return;
+        }
+        dns_response_addresses(&r, out);
+        doctor_reason(&r, why);
+        dns_response_fini(&r);
+    }
+}
+
+/* A line for each address: "10.0.0.1,2001:db8::1" has two. */
+static void add_addresses(const struct reply *r, struct buf *out)
+{
+    for (const char *at = r != NULL && r->type == REPLY_TEXT ? r->text : NULL; at != NULL; at = strchr(at, ',')) {
+        at += *at == ',';
+        buf_printf(out, "%.*s\n", (int)strcspn(at, ","), at);
+    }
+    for (size_t i = 0; r != NULL && r->type == REPLY_LIST && i < r->n; i++)
+        add_addresses(&r->items[i], out);
+}
+
+/* Clients of other regions are told of other instances, and a resolver between may be one of them: whoever is served
+ * will do. */
+static void add_served(const struct doctor *d, struct buf *known)
+{
+    static const char *const fields[] = {"address", "resolved", "region_addresses"};
+    char name[DOCTOR_NAME_MAX];
+    struct client c;
+    struct reply list = {.type = REPLY_NULL};
+    if (d->info.len == 0)
+        return; /* --dns */
+    snprintf(name, sizeof(name), "%.*s", (int)(strlen(d->service) - strlen(d->domain) - 1), d->service);
+    const char *dot = strrchr(name, '.'); /* behind a tag */
+    client_init(&c, &d->cli->client);
+    if (client_open(&c, NULL) == 0 &&
+        client_call(&c, (const char *const[]){"LIST", dot != NULL ? dot + 1 : name}, 2, &list, NULL) == 0) {
+        for (size_t i = 0; list.type == REPLY_LIST && i < list.n; i++)
+            for (size_t k = 0;
+                 reply_field_number(&list.items[i], "served", 0) != 0 && k < sizeof(fields) / sizeof(fields[0]); k++)
+                add_addresses(reply_field(&list.items[i], fields[k]), known);
+        reply_fini(&list);
+    }
+    client_close(&c);
+}
+
+/* The first of the lines that the server does not have; NULL: it has them all. Cuts `lines`. */
+static const char *find_stranger(char *lines, struct buf *known)
+{
+    char *rest = NULL, line[NI_MAXHOST + 2];
+    for (const char *address = strtok_r(lines, "\n", &rest); address != NULL; address = strtok_r(NULL, "\n", &rest)) {
+        snprintf(line, sizeof(line), "\n%s\n", address);
+        if (strstr(buf_cstr(known), line) == NULL)
+            return address;
+    }
+    return NULL;
+}
+
+/* ── the comparison ── */
+
+/* `is_short`: "web", which only a search list completes; not every host wants one. */
+static bool is_found(struct doctor *d, const char *name, struct buf *known, bool is_short)
+{
+    enum doctor_state if_not = is_short ? DOCTOR_WARNING : DOCTOR_WRONG;
+    struct buf told;
+    ask_library(d, name, &told);
+    buf_putc(&told, '\n');
+    (void)buf_cstr(&told);
+    const char *stranger = told.failed ? "!out of memory" : find_stranger((char *)told.data, known);
+    if (stranger != NULL && is_short)
+        doctor_advise_search(d);
+    if (stranger == NULL)
+        doctor_say(d, DOCTOR_OK, "programs find %s: %s", name, (const char *)told.data);
+    else if (stranger[0] == '!')
+        doctor_say(d, if_not, "programs do not find %s: %s", name, stranger + 1);
+    else
+        doctor_say(d, if_not, "programs are told that %s is %s, which the server does not say", name, stranger);
+    buf_fini(&told);
+    return stranger == NULL;
+}
+
+void doctor_lookup(struct doctor *d)
+{
+    struct buf known;
+    char why[DOCTOR_NAME_MAX];
+    if (d->root[0] != '\0')
+        return; /* the library reads this host's files */
+    if (d->service[0] == '\0') {
+        doctor_say(d, DOCTOR_WARNING,
+                   "nothing to look up: no service has an instance that is served; name one to look it up");
+        return;
+    }
+    ask_server(d, &known, why);
+    if (known.len <= 1) {
+        int len = (int)(strlen(d->service) - strlen(d->domain) - 1);
+        bool is_service = memchr(d->service, '.', (size_t)len) == NULL; /* else it is a tag's, or another cluster's */
+        buf_printf(&d->advice, "# Then: rollcall ls%s%.*s\n", is_service ? " " : "", is_service ? len : 0, d->service);
+        doctor_say(d, DOCTOR_WRONG, "the server itself has no address for %s: %s", d->service, why);
+    } else {
+        add_served(d, &known);
+        bool finds = is_found(d, d->service, &known, false);
+        if (finds && d->wanted != NULL && strchr(d->wanted, '.') == NULL)
+            (void)is_found(d, d->wanted, &known, true);
+    }
+    buf_fini(&known);
+}

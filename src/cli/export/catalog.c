@@ -1,0 +1,379 @@
+/* Reads the registry by LIST.
+ *
+ * The happy path: the names of all services, an item at a time; then a LIST for each, some at once on the way, so that
+ * a registry of many small services is not read at the pace of round trips. Each instance becomes a description, as it
+ * would be in the server; its reply is forgotten.
+ *
+ * What can go wrong: the registry changes meanwhile; then each service is as it was when its turn came. The server is
+ * none of ours, or of another version: what is no description ends the reading, with the server's name for it. */
+#include "cli/export/catalog.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#define AT_ONCE   64   /* LISTs on their way: their replies are long, their requests fit into any socket's buffer */
+#define PARTS_MAX 1024 /* tags, or others, of an instance: no REGISTER has more words */
+#define NUMBER    24
+
+/* ── an instance ── */
+
+/* A description's parts while they are collected; they point into the reply. */
+struct parts {
+    struct description_input in;
+    const char *tags[PARTS_MAX], *checks[PARTS_MAX];
+    struct meta meta[PARTS_MAX];
+    struct port_input ports[PARTS_MAX];
+    struct region_input region_addresses[REGION_ADDRESSES_MAX];
+    char numbers[PARTS_MAX][NUMBER]; /* of the ports */
+    char port[NUMBER], weight[NUMBER], priority[NUMBER];
+    char address[ADDRESS_TEXT_MAX];
+};
+
+static const struct description_limits no_limits = {
+    .tags = UINT16_MAX, .meta = UINT16_MAX, .ports = UINT16_MAX, .checks = UINT16_MAX, .meta_bytes = UINT32_MAX};
+
+static const char *text_of(const struct reply *r)
+{
+    return r->type == REPLY_TEXT ? r->text : "";
+}
+
+static const char *number_of(const struct reply *map, const char *field, int64_t otherwise, char out[NUMBER])
+{
+    snprintf(out, NUMBER, "%" PRId64, reply_field_number(map, field, otherwise));
+    return out;
+}
+
+static void collect_tags(struct parts *p, const struct reply *list)
+{
+    for (size_t i = 0; i < list->n && p->in.n_tags < PARTS_MAX; i++)
+        p->tags[p->in.n_tags++] = text_of(&list->items[i]);
+}
+
+static void collect_meta(struct parts *p, const struct reply *map)
+{
+    for (size_t i = 0; i + 1 < map->n && p->in.n_meta < PARTS_MAX; i += 2)
+        p->meta[p->in.n_meta++] = (struct meta){text_of(&map->items[i]), text_of(&map->items[i + 1])};
+}
+
+static void collect_ports(struct parts *p, const struct reply *list)
+{
+    for (size_t i = 0; i < list->n && p->in.n_ports < PARTS_MAX; i++) {
+        const struct reply *port = &list->items[i];
+        if (port->n < 3)
+            continue;
+        char *number = p->numbers[p->in.n_ports];
+        snprintf(number, NUMBER, "%" PRId64 "/%.3s", port->items[1].number, text_of(&port->items[2]));
+        p->ports[p->in.n_ports++] = (struct port_input){text_of(&port->items[0]), number};
+    }
+}
+
+/* A check of the service's section is the server's business, not the instance's. */
+static void collect_checks(struct parts *p, const struct reply *list)
+{
+    for (size_t i = 0; i < list->n && p->in.n_checks < PARTS_MAX; i++) {
+        const struct reply *check = &list->items[i];
+        if (strcmp(reply_field_text(check, "from", ""), "service") != 0)
+            p->checks[p->in.n_checks++] = reply_field_text(check, "check", "");
+    }
+}
+
+static void collect_region_addresses(struct parts *p, const struct reply *map)
+{
+    for (size_t i = 0; i + 1 < map->n && p->in.n_region_addresses < REGION_ADDRESSES_MAX; i += 2)
+        p->region_addresses[p->in.n_region_addresses++] =
+            (struct region_input){text_of(&map->items[i]), text_of(&map->items[i + 1])};
+}
+
+static const char *first_with(const struct reply *list, bool has_colon)
+{
+    for (size_t i = 0; list->type == REPLY_LIST && i < list->n; i++)
+        if ((strchr(text_of(&list->items[i]), ':') != NULL) == has_colon)
+            return text_of(&list->items[i]);
+    return "";
+}
+
+/* What the name of its host stands for, as v4,v6. */
+static const char *resolved_address(const struct reply *list, char out[ADDRESS_TEXT_MAX])
+{
+    const char *v4 = first_with(list, false), *v6 = first_with(list, true);
+    snprintf(out, ADDRESS_TEXT_MAX, "%s%s%s", v4, v4[0] != '\0' && v6[0] != '\0' ? "," : "", v6);
+    return out;
+}
+
+static void collect(struct parts *p, const struct reply *map, bool is_by_address)
+{
+    const struct reply *resolved = is_by_address ? reply_field(map, "resolved") : NULL;
+    static const struct {
+        const char *field;
+        void (*collect)(struct parts *p, const struct reply *list);
+    } lists[] = {{"tags", collect_tags},
+                 {"meta", collect_meta},
+                 {"ports", collect_ports},
+                 {"checks", collect_checks},
+                 {"region_addresses", collect_region_addresses}};
+    p->in = (struct description_input){
+        .id = reply_field_text(map, "id", ""),
+        .address = resolved != NULL ? resolved_address(resolved, p->address) : reply_field_text(map, "address", ""),
+        .port = number_of(map, "port", 0, p->port),
+        .weight = number_of(map, "weight", 1, p->weight),
+        .priority = number_of(map, "priority", 0, p->priority),
+        .tags = p->tags,
+        .meta = p->meta,
+        .ports = p->ports,
+        .checks = p->checks,
+        .region = reply_field_text(map, "region", NULL),
+        .region_addresses = p->region_addresses,
+    };
+    int64_t lease_ms = reply_field_number(map, "lease_ms", 1000 * reply_field_number(map, "lease", 0));
+    p->in.lease_ms = lease_ms < 0 || lease_ms > UINT32_MAX ? 0 : (uint32_t)lease_ms;
+    for (size_t i = 0; i < sizeof(lists) / sizeof(lists[0]); i++) {
+        const struct reply *list = reply_field(map, lists[i].field);
+        if (list != NULL && list->type == REPLY_LIST)
+            lists[i].collect(p, list);
+    }
+}
+
+static enum instance_state state_of(const char *name)
+{
+    enum instance_state s = STATE_STARTING;
+    while (s <= STATE_LOST && strcmp(instance_state_name(s), name) != 0)
+        s++;
+    return s <= STATE_LOST ? s : STATE_NONE;
+}
+
+int catalog_parse(const struct reply *map, bool is_by_address, struct catalog_instance *out, struct err *e)
+{
+    struct err why = {.code = 0};
+    struct parts *p = malloc(sizeof(*p));
+    if (p == NULL)
+        return err_set(e, ERR_NOMEM, "out of memory");
+    collect(p, map, is_by_address);
+    int rc = description_new(&p->in, &no_limits, &out->desc, &why);
+    free(p);
+    if (rc == ERR_NOMEM)
+        return err_set(e, ERR_NOMEM, "out of memory");
+    if (rc != 0)
+        return err_set(e, ERR_FORMAT, "instance \"%.64s\": %s", reply_field_text(map, "id", ""), why.text);
+    out->state = state_of(reply_field_text(map, "state", ""));
+    out->is_served = reply_field_number(map, "served", 0) != 0;
+    return 0;
+}
+
+/* ── a service ── */
+
+struct collection {
+    struct catalog_instance *items;
+    size_t n, cap;
+};
+
+static int collection_put(struct collection *c, const struct catalog_instance *i)
+{
+    if (c->n == c->cap) {
+        size_t cap = c->cap == 0 ? 64 : 2 * c->cap;
+        struct catalog_instance *grown = realloc(c->items, cap * sizeof(*grown));
+        if (grown == NULL)
+            return ERR_NOMEM;
+        c->items = grown;
+        c->cap = cap;
+    }
+    c->items[c->n++] = *i;
+    return 0;
+}
+
+static void collection_reset(struct collection *c)
+{
+    for (size_t i = 0; i < c->n; i++)
+        description_unref(c->items[i].desc);
+    c->n = 0;
+}
+
+static void collection_fini(struct collection *c)
+{
+    collection_reset(c);
+    free(c->items);
+}
+
+static int compare_ids(const void *a, const void *b)
+{
+    const struct catalog_instance *x = a, *y = b;
+    char one[INSTANCE_ID_MAX + 1], other[INSTANCE_ID_MAX + 1];
+    return strcmp(label_fold(x->desc->id, one), label_fold(y->desc->id, other));
+}
+
+/* The reply to a LIST, other than what is in it: an error, or no list at all. */
+static int check_list(struct reply *r, struct err *e)
+{
+    int rc = r->type == REPLY_LIST ? 0
+             : r->type == REPLY_ERROR
+                 ? err_set(e, strncmp(r->text, "NOAUTH", 6) == 0 ? ERR_NOAUTH : ERR_UNAVAILABLE, "%s", r->text)
+                 : err_set(e, ERR_FORMAT, "the server's answer to LIST is no list");
+    reply_fini(r);
+    return rc;
+}
+
+static int take_instance(const struct reply *item, const char *service, const struct catalog_reader *reader,
+                         struct collection *into, struct err *e)
+{
+    struct err why = {.code = 0};
+    struct catalog_instance i;
+    if (item->type == REPLY_NULL) /* gone before its turn */
+        return 0;
+    const struct reply *resolved = reply_field(item, "resolved");
+    if (reader->is_by_address && resolved != NULL && resolved->n == 0)
+        return 0;
+    int rc = catalog_parse(item, reader->is_by_address, &i, &why);
+    if (rc != 0)
+        return err_set(e, rc, "cannot read service %.62s: %s", service, why.text);
+    if (!reader->wants(reader->arg, &i)) {
+        description_unref(i.desc);
+        return 0;
+    }
+    rc = collection_put(into, &i);
+    if (rc == 0)
+        return 0;
+    description_unref(i.desc);
+    return err_set(e, rc, "out of memory");
+}
+
+static int take_service(struct client *c, const char *name, const struct catalog_reader *reader,
+                        struct collection *scratch, struct err *e)
+{
+    struct reply r;
+    size_t n;
+    int rc = client_take_head(c, &r, &n, e);
+    if (rc == 0)
+        rc = check_list(&r, e);
+    collection_reset(scratch);
+    for (; rc == 0 && n > 0; n--) {
+        rc = client_take(c, &r, e);
+        if (rc != 0)
+            break;
+        rc = take_instance(&r, name, reader, scratch, e);
+        reply_fini(&r);
+    }
+    if (rc != 0)
+        return rc;
+    if (scratch->n > 0)
+        qsort(scratch->items, scratch->n, sizeof(*scratch->items), compare_ids);
+    char folded[SERVICE_NAME_MAX + 1];
+    const struct catalog_service s = {name, label_fold(name, folded), scratch->items, scratch->n};
+    return reader->take(reader->arg, &s, e);
+}
+
+/* ── names ── */
+
+struct names {
+    char **items;
+    size_t n, cap;
+};
+
+static void names_fini(struct names *names)
+{
+    for (size_t i = 0; i < names->n; i++)
+        free(names->items[i]);
+    free(names->items);
+}
+
+static int names_put(struct names *names, const char *name, struct err *e)
+{
+    int rc = service_name_check(name, e);
+    if (rc != 0)
+        return ERR_FORMAT;
+    if (names->n == names->cap) {
+        size_t cap = names->cap == 0 ? 256 : 2 * names->cap;
+        char **grown = realloc(names->items, cap * sizeof(*grown));
+        if (grown == NULL)
+            return err_set(e, ERR_NOMEM, "out of memory");
+        names->items = grown;
+        names->cap = cap;
+    }
+    names->items[names->n] = strdup(name);
+    if (names->items[names->n] == NULL)
+        return err_set(e, ERR_NOMEM, "out of memory");
+    names->n++;
+    return 0;
+}
+
+static int compare_names(const void *a, const void *b)
+{
+    char one[SERVICE_NAME_MAX + 1], other[SERVICE_NAME_MAX + 1];
+    return strcmp(label_fold(*(char *const *)a, one), label_fold(*(char *const *)b, other));
+}
+
+static int read_names(struct client *c, struct names *names, struct err *e)
+{
+    struct buf request;
+    struct reply r;
+    size_t n;
+    buf_init(&request, 0);
+    client_put(&request, (const char *const[]){"LIST"}, 1);
+    int rc = client_send(c, &request, e);
+    buf_fini(&request);
+    if (rc == 0)
+        rc = client_take_head(c, &r, &n, e);
+    if (rc == 0)
+        rc = check_list(&r, e);
+    for (; rc == 0 && n > 0; n--) {
+        rc = client_take(c, &r, e);
+        if (rc != 0)
+            break;
+        rc = r.type == REPLY_NULL ? 0 : names_put(names, reply_field_text(&r, "name", ""), e);
+        reply_fini(&r);
+    }
+    return rc;
+}
+
+/* In the order of comparison, each once. */
+static void names_sort(struct names *names)
+{
+    size_t kept = 0;
+    if (names->n > 0)
+        qsort(names->items, names->n, sizeof(*names->items), compare_names);
+    for (size_t i = 0; i < names->n; i++)
+        if (kept > 0 && compare_names(&names->items[kept - 1], &names->items[i]) == 0)
+            free(names->items[i]);
+        else
+            names->items[kept++] = names->items[i];
+    names->n = kept;
+}
+
+/* ── all of them ── */
+
+static int read_services(struct client *c, const struct names *names, const struct catalog_reader *reader,
+                         struct err *e)
+{
+    struct collection scratch = {NULL, 0, 0};
+    struct buf requests;
+    int rc = 0;
+    buf_init(&requests, 0);
+    for (size_t at = 0; at < names->n && rc == 0;) {
+        size_t end = names->n - at > AT_ONCE ? at + AT_ONCE : names->n;
+        buf_reset(&requests);
+        for (size_t i = at; i < end; i++)
+            client_put(&requests, (const char *const[]){"LIST", names->items[i]}, 2);
+        rc = client_send(c, &requests, e);
+        for (; at < end && rc == 0; at++)
+            rc = take_service(c, names->items[at], reader, &scratch, e);
+    }
+    buf_fini(&requests);
+    collection_fini(&scratch);
+    return rc;
+}
+
+int catalog_read(struct client *c, const char *const *names, size_t n_names, const struct catalog_reader *reader,
+                 struct err *e)
+{
+    struct names all = {NULL, 0, 0};
+    int rc = n_names == 0 ? read_names(c, &all, e) : 0;
+    for (size_t i = 0; i < n_names && rc == 0; i++)
+        rc = names_put(&all, names[i], e);
+    names_sort(&all);
+    if (rc == 0)
+        rc = read_services(c, &all, reader, e);
+    if (rc != 0)
+        client_close(c);
+    names_fini(&all);
+    return rc;
+}

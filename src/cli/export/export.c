@@ -1,0 +1,235 @@
+/* Writes one file of an export: services in, text out, --min-instances between them.
+ *
+ * What can go wrong: the server goes while it is read, the disk is full, too few instances are left. Then the file
+ * stays as it was. */
+#include "cli/export/export.h"
+
+#include <signal.h>
+#include <string.h>
+
+#include "base/clock.h"
+#include "cli/child.h"
+#include "cli/export/catalog.h"
+#include "cli/export/output.h"
+#include "cli/json.h"
+#include "cli/screen.h"
+#include "cli/signals.h"
+
+#define COMMAND_MAX_MS 60000 /* then it is killed: the file would not be kept current any more */
+
+/* ── what goes in ── */
+
+struct writing {
+    struct export *x;
+    struct output output;
+    struct buf text, warnings;
+    struct format_run run;
+    size_t n_services;
+    uint64_t of_minimum[EXPORT_MINIMUMS_MAX];
+};
+
+static bool has_tag(const struct description *d, const char *tag)
+{
+    char wanted[TAG_MAX + 1], other[TAG_MAX + 1];
+    label_fold(tag, wanted);
+    for (size_t i = 0; i < d->n_tags; i++)
+        if (strcmp(label_fold(d->more->tags[i], other), wanted) == 0)
+            return true;
+    return false;
+}
+
+static bool is_wanted(void *arg, const struct catalog_instance *i)
+{
+    const struct writing *w = arg;
+    const struct export *x = w->x;
+    return (x->is_all || x->format->is_whole || i->is_served) && (x->tag == NULL || has_tag(i->desc, x->tag)) &&
+           (x->options.port == NULL || format_port(i->desc, x->options.port) != 0);
+}
+
+static void count(struct writing *w, const struct catalog_service *s)
+{
+    uint64_t served = 0;
+    char folded[SERVICE_NAME_MAX + 1];
+    for (size_t i = 0; i < s->n; i++)
+        served += s->instances[i].is_served;
+    for (size_t i = 0; i < w->x->n_minimums; i++) {
+        const char *of = w->x->minimums[i].service;
+        if (of == NULL || strcmp(label_fold(of, folded), s->folded) == 0)
+            w->of_minimum[i] += served;
+    }
+    w->n_services += s->n > 0;
+}
+
+static int take_service(void *arg, const struct catalog_service *s, struct err *e)
+{
+    struct writing *w = arg;
+    count(w, s);
+    w->x->format->service(&w->run, s);
+    if (w->text.failed || w->warnings.failed)
+        return err_set(e, ERR_NOMEM, "out of memory");
+    output_write(&w->output, w->text.data, w->text.len);
+    buf_reset(&w->text);
+    if (w->run.n_instances < w->x->expected)
+        screen_progress(w->run.n_instances, w->x->expected);
+    return 0;
+}
+
+/* ── what is said ── */
+
+/* Warnings are said when they are others than the last time. */
+static void say_warnings(struct writing *w)
+{
+    struct buf *last = &w->x->warned;
+    if (w->warnings.len == last->len && (last->len == 0 || memcmp(w->warnings.data, last->data, last->len) == 0))
+        return;
+    buf_reset(last);
+    buf_append(last, w->warnings.data, w->warnings.len);
+    for (const char *at = buf_cstr(&w->warnings); *at != '\0'; at += strcspn(at, "\n") + 1) {
+        struct buf line;
+        char one[FORMAT_TEXT_MAX];
+        buf_init(&line, 0);
+        snprintf(one, sizeof(one), "%.*s", (int)strcspn(at, "\n"), at);
+        screen_text(&line, one);
+        (void)cli_fail(CLI_OK, "%s", buf_cstr(&line));
+        buf_fini(&line);
+    }
+}
+
+static void say_outcome(const struct writing *w, bool is_written)
+{
+    struct buf out;
+    if (w->x->path == NULL)
+        return;
+    buf_init(&out, 0);
+    if (w->x->cli->is_json) {
+        struct json j = json_line(&out);
+        json_text(&j, "event", is_written ? "written" : "unchanged");
+        json_text(&j, "file", w->x->path);
+        json_int(&j, "services", (int64_t)w->n_services);
+        json_int(&j, "instances", (int64_t)w->run.n_instances);
+        json_line_end(&j);
+    } else {
+        buf_puts(&out, is_written ? "wrote " : "no change of ");
+        screen_text(&out, w->x->path);
+        buf_printf(&out, ": %zu instance%s of %zu service%s\n", w->run.n_instances, w->run.n_instances == 1 ? "" : "s",
+                   w->n_services, w->n_services == 1 ? "" : "s");
+    }
+    (void)screen_print(&out);
+    buf_fini(&out);
+}
+
+static bool has_enough(const struct writing *w)
+{
+    if (w->x->wants_any && w->run.n_instances == 0) {
+        (void)cli_fail(CLI_TOO_FEW, "%s: nobody is registered",
+                       w->x->path != NULL ? "the file stays as it is" : "no backup");
+        return false;
+    }
+    for (size_t i = 0; i < w->x->n_minimums; i++) {
+        const struct export_minimum *m = &w->x->minimums[i];
+        if (w->of_minimum[i] >= m->wanted)
+            continue;
+        if (w->x->said_too_few)
+            return false;
+        w->x->said_too_few = true;
+        const char *what = w->x->path != NULL ? w->x->path : "nothing";
+        (void)cli_fail(CLI_TOO_FEW, "%s %s: %llu served instance%s%s%s, and --min-instances wants %llu", what,
+                       w->x->path != NULL ? "is not written" : "is written", (unsigned long long)w->of_minimum[i],
+                       w->of_minimum[i] == 1 ? "" : "s", m->service != NULL ? " of " : "",
+                       m->service != NULL ? m->service : "", (unsigned long long)m->wanted);
+        return false;
+    }
+    w->x->said_too_few = false;
+    return true;
+}
+
+/* ── one file ── */
+
+static int write_text(struct writing *w, struct client *c, struct err *e)
+{
+    const struct format *format = w->x->format;
+    const struct catalog_reader reader = {!w->x->format->is_whole, is_wanted, take_service, w};
+    if (format->begin != NULL)
+        format->begin(&w->run);
+    int rc = catalog_read(c, w->x->names, w->x->n_names, &reader, e);
+    if (rc != 0)
+        return rc;
+    screen_progress(w->x->expected, w->x->expected); /* some may have come or gone meanwhile */
+    if (format->end != NULL)
+        format->end(&w->run);
+    output_write(&w->output, w->text.data, w->text.len);
+    return w->text.failed ? err_set(e, ERR_NOMEM, "out of memory") : 0;
+}
+
+static int commit(struct writing *w, enum export_outcome *outcome, struct err *e)
+{
+    struct output_stamp stamp = {w->run.stamp_at, FORMAT_STAMP_WIDTH, (uint32_t)(clock_wall_us() / 1000000)};
+    bool is_changed;
+    if (!has_enough(w)) {
+        *outcome = EXPORT_TOO_FEW;
+        output_drop(&w->output);
+        return 0;
+    }
+    int rc = output_commit(&w->output, w->run.has_stamp ? &stamp : NULL, &is_changed, e);
+    if (rc != 0)
+        return rc;
+    *outcome = is_changed ? EXPORT_WRITTEN : EXPORT_UNCHANGED;
+    if (is_changed || !w->x->is_watch)
+        say_outcome(w, is_changed);
+    return 0;
+}
+
+int export_write(struct export *x, struct client *c, enum export_outcome *outcome, struct err *e)
+{
+    struct writing w = {.x = x};
+    buf_init(&w.text, 0);
+    buf_init(&w.warnings, 0);
+    w.run = (struct format_run){.options = &x->options, .out = &w.text, .warnings = &w.warnings};
+    int rc = output_begin(&w.output, x->path, e);
+    if (rc == 0)
+        rc = write_text(&w, c, e);
+    if (rc == 0) {
+        say_warnings(&w);
+        rc = commit(&w, outcome, e);
+    } else {
+        output_drop(&w.output);
+    }
+    buf_fini(&w.text);
+    buf_fini(&w.warnings);
+    return rc;
+}
+
+/* ── the command ── */
+
+static bool is_end(int number)
+{
+    return number == SIGTERM || number == SIGINT || number == SIGHUP || number == SIGQUIT;
+}
+
+int export_command(const struct export *x, int *status)
+{
+    struct child c;
+    int ended_by = 0;
+    uint64_t deadline = clock_mono_ms() + COMMAND_MAX_MS;
+    *status = CLI_OK;
+    if (x->command == NULL)
+        return 0;
+    *status = child_start(&c, x->command);
+    if (*status != CLI_OK)
+        return 0;
+    for (child_look(&c); !c.has_ended; child_look(&c)) {
+        int number = signals_wait(deadline);
+        if (is_end(number)) {
+            ended_by = number;
+            child_signal(&c, number);
+        } else if (number == 0) {
+            (void)cli_fail(CLI_REFUSED, "%s takes more than %d s and is killed", x->command[0], COMMAND_MAX_MS / 1000);
+            child_signal(&c, SIGKILL);
+            deadline = UINT64_MAX;
+        }
+    }
+    *status = c.status;
+    if (c.status != 0 && ended_by == 0)
+        (void)cli_fail(CLI_REFUSED, "%s ended with status %d", x->command[0], c.status);
+    return ended_by;
+}

@@ -1,0 +1,98 @@
+/* A list of targets for Prometheus' file_sd: one group for each instance, since each has labels of its own.
+ *
+ * The label `service` stays with the series; what begins with __meta_ is for relabelling and goes then. Values are JSON
+ * strings, so nothing that was registered can end one. */
+#include <ctype.h>
+#include <string.h>
+
+#include "cli/export/format.h"
+
+static void write_label(struct format_run *f, const char *name, const char *value)
+{
+    buf_printf(f->out, ", \"__meta_rollcall_%s\": ", name);
+    buf_json_string(f->out, value, strlen(value));
+}
+
+/* Around every tag there is a comma, so that a relabelling can look for ",v2,": Consul's form. */
+static void write_tags(struct format_run *f, const struct description *d)
+{
+    struct buf tags;
+    if (d->n_tags == 0)
+        return;
+    buf_init(&tags, 0);
+    buf_putc(&tags, ',');
+    for (size_t i = 0; i < d->n_tags; i++)
+        buf_printf(&tags, "%s,", d->more->tags[i]);
+    write_label(f, "tags", buf_cstr(&tags));
+    f->out->failed |= tags.failed;
+    buf_fini(&tags);
+}
+
+/* A label's name has letters, digits and '_'. */
+static void meta_label(const char *key, char out[FORMAT_TEXT_MAX])
+{
+    size_t len = strlen(strcpy(out, "metadata_"));
+    for (; *key != '\0' && len + 1 < FORMAT_TEXT_MAX; key++)
+        out[len++] = isalnum((unsigned char)*key) ? *key : '_';
+    out[len] = '\0';
+}
+
+static bool is_taken(const struct description *d, size_t n, const char *label)
+{
+    char other[FORMAT_TEXT_MAX];
+    for (size_t i = 0; i < n; i++) {
+        meta_label(d->more->meta[i].key, other);
+        if (strcmp(other, label) == 0)
+            return true;
+    }
+    return false;
+}
+
+static void write_meta(struct format_run *f, const struct catalog_service *s, const struct description *d)
+{
+    char label[FORMAT_TEXT_MAX];
+    for (size_t i = 0; i < d->n_meta; i++) {
+        meta_label(d->more->meta[i].key, label);
+        if (is_taken(d, i, label))
+            format_warn(f, "%s %s: metadata \"%s\" is left out, another key makes the same label", s->name, d->id,
+                        d->more->meta[i].key);
+        else
+            write_label(f, label, d->more->meta[i].value);
+    }
+}
+
+static void write_instance(struct format_run *f, const struct catalog_service *s, const struct catalog_instance *i)
+{
+    const struct description *d = i->desc;
+    char endpoint[FORMAT_ENDPOINT_MAX];
+    buf_puts(f->out, f->n_instances++ > 0 ? ",\n  " : "\n  ");
+    buf_printf(f->out, "{\"targets\": [\"%s\"], \"labels\": {\"service\": \"%s\"",
+               format_endpoint(d, format_port(d, f->options->port), endpoint), s->name);
+    write_label(f, "id", d->id);
+    if (!i->is_served)
+        write_label(f, "state", instance_state_name(i->state));
+    if (description_regions(d)->name != NULL)
+        write_label(f, "region", description_regions(d)->name);
+    write_tags(f, d);
+    write_meta(f, s, d);
+    buf_puts(f->out, "}}");
+}
+
+static void begin(struct format_run *f)
+{
+    buf_putc(f->out, '[');
+}
+
+static void service(struct format_run *f, const struct catalog_service *s)
+{
+    for (size_t i = 0; i < s->n; i++)
+        write_instance(f, s, &s->instances[i]);
+}
+
+static void end(struct format_run *f)
+{
+    buf_puts(f->out, f->n_instances > 0 ? "\n]\n" : "]\n");
+}
+
+const struct format format_prometheus = {
+    .name = "prometheus", .takes = FORMAT_TAKES_PORT, .begin = begin, .service = service, .end = end};

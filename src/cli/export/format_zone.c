@@ -1,0 +1,276 @@
+/* A zone file with the names that rollcalld would answer now, for a name server that knows nothing of it:
+ *
+ *     NAME, TAG.NAME             A, AAAA, SRV
+ *     ID.NAME                    A, AAAA, SRV, TXT with the metadata (RFC 6763 section 6)
+ *     _NAME._tcp, _NAME._udp     SRV
+ *     _PORT._tcp.NAME            SRV with the named port; _udp likewise
+ *
+ * In rollcalld a '_' of these names equals '-'; here a name that has one is there in both forms. An id wins over a tag.
+ *
+ * The records of a name are collected as members of a group: what an instance adds to it. Groups are made by sorting,
+ * so the file has one order whatever the server's. */
+#include <stdlib.h>
+#include <string.h>
+
+#include "cli/export/format.h"
+
+#define SOA_REFRESH 60
+#define SOA_RETRY   10
+#define SOA_EXPIRE  86400
+#define OWNER_MAX   (2 * FORMAT_TEXT_MAX + 32)
+
+/* ── records ── */
+
+static int compare_texts(const void *a, const void *b)
+{
+    return strcmp(a, b);
+}
+
+static void write_addresses(struct format_run *f, const char *owner, const struct description *const *members, size_t n,
+                            bool is_v6)
+{
+    char(*texts)[ADDRESS_TEXT_MAX] = malloc((n > 0 ? n : 1) * sizeof(*texts));
+    size_t n_texts = 0;
+    f->out->failed |= texts == NULL;
+    for (size_t i = 0; i < n && texts != NULL; i++)
+        n_texts += (is_v6 ? format_v6(members[i], texts[n_texts]) : format_v4(members[i], texts[n_texts])) != NULL;
+    if (n_texts > 0)
+        qsort(texts, n_texts, sizeof(*texts), compare_texts);
+    for (size_t i = 0; i < n_texts; i++)
+        if (i == 0 || strcmp(texts[i], texts[i - 1]) != 0)
+            buf_printf(f->out, "%s\tIN\t%s\t%s\n", owner, is_v6 ? "AAAA" : "A", texts[i]);
+    f->has_underscore |= n_texts > 0 && strchr(owner, '_') != NULL;
+    free(texts);
+}
+
+static void write_srv(struct format_run *f, const struct catalog_service *s, const char *owner,
+                      const struct description *d, uint16_t port)
+{
+    char id[INSTANCE_ID_MAX + 1];
+    buf_printf(f->out, "%s\tIN\tSRV\t%u %u %u %s.%s\n", owner, d->priority, d->weight, port, label_fold(d->id, id),
+               s->folded);
+}
+
+static void write_all(struct format_run *f, const struct catalog_service *s, const char *owner,
+                      const struct description *const *members, size_t n)
+{
+    write_addresses(f, owner, members, n, false);
+    write_addresses(f, owner, members, n, true);
+    for (size_t i = 0; i < n; i++)
+        write_srv(f, s, owner, members[i], members[i]->port);
+}
+
+/* In quotes a character-string may hold anything: what is not plain as \DDD (RFC 1035 section 5.1). */
+static void write_characters(struct buf *out, const char *text)
+{
+    for (; *text != '\0'; text++) {
+        unsigned char c = (unsigned char)*text;
+        if (c == '"' || c == '\\')
+            buf_printf(out, "\\%c", c);
+        else if (c < ' ' || c > '~')
+            buf_printf(out, "\\%03u", c);
+        else
+            buf_putc(out, (char)c);
+    }
+}
+
+static void write_txt(struct format_run *f, const char *owner, const struct description *d)
+{
+    buf_printf(f->out, "%s\tIN\tTXT%s", owner, d->n_meta == 0 ? "\t\"\"" : "");
+    for (size_t i = 0; i < d->n_meta; i++) {
+        buf_puts(f->out, "\t\"");
+        write_characters(f->out, d->more->meta[i].key);
+        buf_putc(f->out, '=');
+        write_characters(f->out, d->more->meta[i].value);
+        buf_putc(f->out, '"');
+    }
+    buf_putc(f->out, '\n');
+}
+
+/* ── groups ── */
+
+/* What an instance adds to a name. Ordered by name, then as the instances are. */
+struct member {
+    char name[TAG_MAX + 1]; /* of the group, folded: a tag, or "_port._tcp" */
+    const char *shown;      /* the tag as it was given */
+    const struct description *desc;
+    size_t order;
+    uint16_t port;
+};
+
+static int compare_members(const void *a, const void *b)
+{
+    const struct member *x = a, *y = b;
+    int names = strcmp(x->name, y->name);
+    return names != 0 ? names : (x->order > y->order) - (x->order < y->order);
+}
+
+static int compare_id(const void *key, const void *item)
+{
+    const struct catalog_instance *i = item;
+    char id[INSTANCE_ID_MAX + 1];
+    return strcmp(key, label_fold(i->desc->id, id));
+}
+
+static bool is_id(const struct catalog_service *s, const char *folded)
+{
+    return bsearch(folded, s->instances, s->n, sizeof(*s->instances), compare_id) != NULL;
+}
+
+static size_t collect_tags(const struct catalog_service *s, size_t at, struct member *out)
+{
+    const struct description *d = s->instances[at].desc;
+    size_t n = 0;
+    for (size_t i = 0; i < d->n_tags; i++) {
+        const char *tag = d->more->tags[i];
+        if (!tag_is_label(tag) || is_id(s, label_fold(tag, out[n].name)))
+            continue;
+        out[n].shown = tag;
+        out[n].desc = d;
+        out[n].order = at;
+        n++;
+    }
+    return n;
+}
+
+static size_t collect_ports(const struct catalog_service *s, size_t at, struct member *out)
+{
+    const struct description *d = s->instances[at].desc;
+    for (size_t i = 0; i < d->n_ports; i++) {
+        const struct named_port *p = &d->more->ports[i];
+        strcat(strcat(strcpy(out[i].name, "_"), p->name), p->is_udp ? "._udp" : "._tcp");
+        out[i].shown = NULL;
+        out[i].desc = d;
+        out[i].order = at;
+        out[i].port = p->number;
+    }
+    return d->n_ports;
+}
+
+struct group_kind {
+    size_t (*collect)(const struct catalog_service *s, size_t at, struct member *out);
+    void (*write)(struct format_run *f, const struct catalog_service *s, const char *owner, const struct member *m,
+                  const struct description *const *descs, size_t n);
+};
+
+static void write_tag(struct format_run *f, const struct catalog_service *s, const char *owner, const struct member *m,
+                      const struct description *const *descs, size_t n)
+{
+    write_all(f, s, owner, descs, n);
+}
+
+static void write_port(struct format_run *f, const struct catalog_service *s, const char *owner, const struct member *m,
+                       const struct description *const *descs, size_t n)
+{
+    for (size_t i = 0; i < n; i++)
+        write_srv(f, s, owner, m[i].desc, m[i].port);
+}
+
+/* GROUP.NAME, and as it was given where a '_' makes that another name. */
+static void write_group(struct format_run *f, const struct catalog_service *s, const struct group_kind *kind,
+                        const struct member *m, size_t n)
+{
+    const struct description **descs = malloc(n * sizeof(*descs));
+    char owner[OWNER_MAX], given[OWNER_MAX], lower[FORMAT_TEXT_MAX];
+    f->out->failed |= descs == NULL;
+    if (descs == NULL)
+        return;
+    for (size_t i = 0; i < n; i++)
+        descs[i] = m[i].desc;
+    strcat(strcat(strcpy(owner, m->name), "."), s->folded);
+    strcpy(given, format_lower(m->shown != NULL ? m->shown : m->name, lower));
+    strcat(strcat(given, "."), format_lower(s->name, lower));
+    kind->write(f, s, owner, m, descs, n);
+    if (strcmp(given, owner) != 0)
+        kind->write(f, s, given, m, descs, n);
+    free(descs);
+}
+
+static void write_groups(struct format_run *f, const struct catalog_service *s, const struct group_kind *kind)
+{
+    size_t room = 1, n = 0;
+    for (size_t i = 0; i < s->n; i++)
+        room += s->instances[i].desc->n_tags + (size_t)s->instances[i].desc->n_ports;
+    struct member *members = malloc(room * sizeof(*members));
+    f->out->failed |= members == NULL;
+    if (members == NULL)
+        return;
+    for (size_t i = 0; i < s->n; i++)
+        n += kind->collect(s, i, members + n);
+    if (n > 0)
+        qsort(members, n, sizeof(*members), compare_members);
+    for (size_t at = 0, end; at < n; at = end) {
+        for (end = at + 1; end < n && strcmp(members[end].name, members[at].name) == 0; end++)
+            continue;
+        write_group(f, s, kind, &members[at], end - at);
+    }
+    free(members);
+}
+
+/* ── a service ── */
+
+static void write_named(struct format_run *f, const struct catalog_service *s, const char *name,
+                        const struct description *const *descs)
+{
+    char owner[OWNER_MAX];
+    static const char *const protocols[] = {"._tcp", "._udp"};
+    write_all(f, s, name, descs, s->n);
+    for (size_t p = 0; p < 2; p++) {
+        strcat(strcat(strcpy(owner, "_"), name), protocols[p]);
+        for (size_t i = 0; i < s->n; i++)
+            write_srv(f, s, owner, descs[i], descs[i]->port);
+    }
+}
+
+static void write_instance(struct format_run *f, const struct catalog_service *s, const struct description *d)
+{
+    char owner[OWNER_MAX];
+    label_fold(d->id, owner);
+    strcat(strcat(owner, "."), s->folded);
+    write_all(f, s, owner, &d, 1);
+    write_txt(f, owner, d);
+    f->n_instances++;
+}
+
+static void service(struct format_run *f, const struct catalog_service *s)
+{
+    static const struct group_kind tags = {collect_tags, write_tag}, ports = {collect_ports, write_port};
+    const struct description **descs = malloc((s->n > 0 ? s->n : 1) * sizeof(*descs));
+    char lower[FORMAT_TEXT_MAX];
+    f->out->failed |= descs == NULL;
+    if (descs == NULL)
+        return;
+    for (size_t i = 0; i < s->n; i++)
+        descs[i] = s->instances[i].desc;
+    write_named(f, s, s->folded, descs);
+    if (strcmp(format_lower(s->name, lower), s->folded) != 0)
+        write_named(f, s, lower, descs);
+    write_groups(f, s, &tags);
+    write_groups(f, s, &ports);
+    for (size_t i = 0; i < s->n; i++)
+        write_instance(f, s, descs[i]);
+    free(descs);
+}
+
+static void begin(struct format_run *f)
+{
+    const struct format_options *o = f->options;
+    buf_printf(f->out, "; written by rollcall export; what is changed here is lost\n$ORIGIN %s.\n$TTL %u\n", o->domain,
+               o->ttl_s);
+    buf_printf(f->out, "@\tIN\tSOA\t%s. hostmaster (\n\t", o->ns);
+    f->has_stamp = true;
+    f->stamp_at = f->out->len;
+    buf_printf(f->out, "%*s ; serial\n\t%u %u %u %u )\n", FORMAT_STAMP_WIDTH, "", SOA_REFRESH, SOA_RETRY, SOA_EXPIRE,
+               o->ttl_s);
+    buf_printf(f->out, "@\tIN\tNS\t%s.\n", o->ns);
+}
+
+static void end(struct format_run *f)
+{
+    if (f->has_underscore)
+        format_warn(
+            f, "names with a '_' have addresses in the zone: BIND takes it only with \"check-names primary ignore\"");
+}
+
+const struct format format_zone = {
+    .name = "zone", .takes = FORMAT_TAKES_DOMAIN | FORMAT_TAKES_ZONE, .begin = begin, .service = service, .end = end};

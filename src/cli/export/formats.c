@@ -1,0 +1,84 @@
+/* The table of formats, and what they share. */
+#include <arpa/inet.h>
+#include <ctype.h>
+#include <stdarg.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "base/utf8.h"
+#include "cli/export/format.h"
+
+const struct format *const format_table[] = {
+    &format_services, &format_hosts, &format_zone, &format_prometheus, &format_haproxy, &format_nginx, NULL,
+};
+
+const struct format *format_find(const char *name)
+{
+    for (size_t i = 0; format_table[i] != NULL; i++)
+        if (strcmp(format_table[i]->name, name) == 0)
+            return format_table[i];
+    return NULL;
+}
+
+void format_warn(struct format_run *f, const char *fmt, ...)
+{
+    char line[FORMAT_TEXT_MAX];
+    va_list args;
+    va_start(args, fmt);
+    vsnprintf(line, sizeof(line), fmt, args);
+    va_end(args);
+    buf_puts(f->warnings, line);
+    buf_putc(f->warnings, '\n');
+}
+
+uint16_t format_port(const struct description *d, const char *name)
+{
+    uint16_t found = 0;
+    if (name == NULL)
+        return d->port;
+    for (size_t i = 0; i < d->n_ports; i++) {
+        const struct named_port *p = &d->more->ports[i];
+        if (strcasecmp(p->name, name) == 0 && (found == 0 || !p->is_udp))
+            found = p->number;
+    }
+    return found;
+}
+
+char *format_v4(const struct description *d, char out[ADDRESS_TEXT_MAX])
+{
+    return d->has_v4 && inet_ntop(AF_INET, d->v4, out, ADDRESS_TEXT_MAX) != NULL ? out : NULL;
+}
+
+char *format_v6(const struct description *d, char out[ADDRESS_TEXT_MAX])
+{
+    return d->has_v6 && inet_ntop(AF_INET6, d->more->v6, out, ADDRESS_TEXT_MAX) != NULL ? out : NULL;
+}
+
+char *format_endpoint(const struct description *d, uint16_t port, char out[FORMAT_ENDPOINT_MAX])
+{
+    char address[ADDRESS_TEXT_MAX];
+    if (format_v4(d, address) != NULL)
+        snprintf(out, FORMAT_ENDPOINT_MAX, "%s:%u", address, port);
+    else
+        snprintf(out, FORMAT_ENDPOINT_MAX, "[%s]:%u", format_v6(d, address), port);
+    return out;
+}
+
+bool format_is_text(const char *text)
+{
+    for (size_t left = strlen(text), len; left > 0; text += len, left -= len) {
+        len = utf8_char_len((const uint8_t *)text, left);
+        if (len == 0)
+            return false;
+    }
+    return true;
+}
+
+char *format_lower(const char *name, char out[FORMAT_TEXT_MAX])
+{
+    size_t len = 0;
+    for (; name[len] != '\0' && len + 1 < FORMAT_TEXT_MAX; len++)
+        out[len] = (char)tolower((unsigned char)name[len]);
+    out[len] = '\0';
+    return out;
+}

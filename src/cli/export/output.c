@@ -1,0 +1,219 @@
+/* Replaces a file atomically.
+ *
+ * The happy path: the text goes into a new file in the same folder, whose name begins with a dot, so that neither
+ * `include *.conf` nor `*.json` finds it. At the end it is compared with what is there. If it is another text it gets
+ * the old file's mode and owner, is flushed to the disk, renamed over it, and the folder is flushed, too.
+ *
+ * What can go wrong: the disk is full, the folder is read-only, the owner cannot be kept. Then the new file is removed
+ * and the old one has not been touched. Standard output is written only when the whole text is there. */
+#include "config.h" /* _GNU_SOURCE */
+
+#include "cli/export/output.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <libgen.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#define PIECE 65536
+
+static int fail(const struct output *o, const char *what, struct err *e)
+{
+    return err_set(e, ERR_UNAVAILABLE, "cannot %s %s: %s", what, o->path != NULL ? o->path : "standard output",
+                   strerror(errno));
+}
+
+/* ── the begin ── */
+
+/* "folder/.name.XXXXXX" */
+static char *temporary_name(const char *path)
+{
+    char *folder = strdup(path), *name = strdup(path), *out = NULL;
+    if (folder != NULL && name != NULL && asprintf(&out, "%s/.%s.XXXXXX", dirname(folder), basename(name)) < 0)
+        out = NULL;
+    free(folder);
+    free(name);
+    return out;
+}
+
+static int open_temporary(struct output *o, const char *path, struct err *e)
+{
+    struct stat st;
+    o->path = realpath(path, NULL);
+    if (o->path == NULL)
+        o->path = strdup(path);
+    if (o->path == NULL)
+        return err_set(e, ERR_NOMEM, "out of memory");
+    if (stat(o->path, &st) == 0 && !S_ISREG(st.st_mode))
+        return err_set(e, ERR_BADARG, "%s is no file that could be replaced; - is standard output", path);
+    o->temporary = temporary_name(o->path);
+    if (o->temporary == NULL)
+        return err_set(e, ERR_NOMEM, "out of memory");
+    int fd = mkostemp(o->temporary, O_CLOEXEC);
+    if (fd < 0) {
+        int rc = fail(o, "write", e);
+        free(o->temporary);
+        o->temporary = NULL;
+        return rc;
+    }
+    o->file = fdopen(fd, "w+");
+    if (o->file == NULL)
+        close(fd);
+    return o->file != NULL ? 0 : err_set(e, ERR_NOMEM, "out of memory");
+}
+
+int output_begin(struct output *o, const char *path, struct err *e)
+{
+    int rc = 0;
+    *o = (struct output){.file = NULL};
+    if (path != NULL)
+        rc = open_temporary(o, path, e);
+    else if ((o->file = tmpfile()) == NULL)
+        rc = err_set(e, ERR_UNAVAILABLE, "cannot make a temporary file: %s", strerror(errno));
+    if (rc != 0)
+        output_drop(o);
+    return rc;
+}
+
+void output_write(struct output *o, const void *data, size_t len)
+{
+    if (o->failure == 0 && len > 0 && fwrite(data, 1, len, o->file) != len)
+        o->failure = errno;
+}
+
+void output_drop(struct output *o)
+{
+    if (o->file != NULL)
+        fclose(o->file);
+    if (o->temporary != NULL)
+        unlink(o->temporary);
+    free(o->temporary);
+    free(o->path);
+    *o = (struct output){.file = NULL};
+}
+
+/* ── comparing ── */
+
+static void blank(char *piece, size_t at, size_t len, const struct output_stamp *stamp)
+{
+    for (size_t i = 0; stamp != NULL && i < len; i++)
+        if (at + i >= stamp->at && at + i < stamp->at + (size_t)stamp->width)
+            piece[i] = ' ';
+}
+
+/* True if both have the same text, but for the stamp. */
+static bool is_same(FILE *a, FILE *b, const struct output_stamp *stamp)
+{
+    char one[PIECE], other[PIECE];
+    rewind(a);
+    rewind(b);
+    for (size_t at = 0;; at += PIECE) {
+        size_t n = fread(one, 1, PIECE, a), m = fread(other, 1, PIECE, b);
+        if (n != m || ferror(a) || ferror(b))
+            return false;
+        blank(one, at, n, stamp);
+        blank(other, at, n, stamp);
+        if (memcmp(one, other, n) != 0)
+            return false;
+        if (n < PIECE)
+            return true;
+    }
+}
+
+/* The number at the stamp's place in the old text; 0 if there is none. */
+static uint32_t old_stamp(FILE *old, const struct output_stamp *stamp)
+{
+    char text[32] = "";
+    if (old == NULL || fseek(old, (long)stamp->at, SEEK_SET) != 0 ||
+        fread(text, 1, (size_t)stamp->width, old) != (size_t)stamp->width)
+        return 0;
+    return (uint32_t)strtoul(text, NULL, 10);
+}
+
+static void write_stamp(struct output *o, FILE *old, const struct output_stamp *stamp)
+{
+    uint32_t value = stamp->value, before = old_stamp(old, stamp);
+    if (before >= value && before < UINT32_MAX)
+        value = before + 1;
+    if (o->failure == 0 && (fseek(o->file, (long)stamp->at, SEEK_SET) != 0 ||
+                            fprintf(o->file, "%*u", stamp->width, value) != stamp->width || fflush(o->file) != 0))
+        o->failure = errno;
+}
+
+/* ── the end ── */
+
+/* The group first: who gives a file away may no longer change it. */
+static int keep_owner_and_mode(struct output *o, FILE *old, struct err *e)
+{
+    struct stat was, is;
+    int fd = fileno(o->file);
+    if (old == NULL) {
+        mode_t mask = umask(0);
+        umask(mask);
+        return fchmod(fd, 0666 & ~mask) == 0 ? 0 : fail(o, "set the mode of", e);
+    }
+    if (fstat(fileno(old), &was) != 0 || fstat(fd, &is) != 0)
+        return fail(o, "read", e);
+    if ((was.st_uid != is.st_uid || was.st_gid != is.st_gid) && fchown(fd, was.st_uid, was.st_gid) != 0)
+        return fail(o, "keep the owner of", e);
+    return fchmod(fd, was.st_mode & 07777) == 0 ? 0 : fail(o, "keep the mode of", e);
+}
+
+static int flush_folder(const struct output *o, struct err *e)
+{
+    char *copy = strdup(o->path);
+    int fd = copy != NULL ? open(dirname(copy), O_RDONLY | O_DIRECTORY | O_CLOEXEC) : -1;
+    int rc = fd >= 0 && fsync(fd) == 0 ? 0 : fail(o, "flush the folder of", e);
+    if (fd >= 0)
+        close(fd);
+    free(copy);
+    return rc;
+}
+
+static int replace(struct output *o, FILE *old, struct err *e)
+{
+    int rc = keep_owner_and_mode(o, old, e);
+    if (rc != 0)
+        return rc;
+    if (fsync(fileno(o->file)) != 0 || rename(o->temporary, o->path) != 0)
+        return fail(o, "write", e);
+    free(o->temporary);
+    o->temporary = NULL;
+    return flush_folder(o, e);
+}
+
+static int print(struct output *o, struct err *e)
+{
+    char piece[PIECE];
+    rewind(o->file);
+    for (size_t n; (n = fread(piece, 1, PIECE, o->file)) > 0;)
+        if (fwrite(piece, 1, n, stdout) != n)
+            return fail(o, "write", e);
+    return fflush(stdout) == 0 && !ferror(o->file) ? 0 : fail(o, "write", e);
+}
+
+int output_commit(struct output *o, const struct output_stamp *stamp, bool *changed, struct err *e)
+{
+    int rc = 0;
+    FILE *old = o->path != NULL ? fopen(o->path, "re") : NULL;
+    if (old == NULL && o->path != NULL && errno != ENOENT)
+        rc = fail(o, "read", e);
+    if (o->failure == 0 && fflush(o->file) != 0)
+        o->failure = errno;
+    *changed = o->failure == 0 && rc == 0 && (old == NULL || !is_same(o->file, old, stamp));
+    if (*changed && stamp != NULL)
+        write_stamp(o, old, stamp);
+    if (rc == 0 && o->failure != 0) {
+        errno = o->failure;
+        rc = fail(o, "write", e);
+    }
+    if (rc == 0 && *changed)
+        rc = o->path == NULL ? print(o, e) : replace(o, old, e);
+    if (old != NULL)
+        fclose(old);
+    output_drop(o);
+    return rc;
+}

@@ -1,0 +1,168 @@
+/* Keeps one instance registered for as long as it is asked to.
+ *
+ * The happy path: one connection; REGISTER once, RENEW at a third of the lease, so that two may be lost. What can go
+ * wrong: the lease is gone (-NOLEASE: the server was restarted, or somebody deregistered us), then we register again;
+ * the server cannot be reached, then we try again after a pause that grows; it has no room for us now (-UNAVAILABLE,
+ * -LIMIT), likewise. Of several servers, the nodes of a cluster, each such failure is followed by an attempt at the
+ * next one, and none has more than a third of the lease to answer. Every other refusal will not change by itself, and
+ * is the caller's to report. */
+#include "cli/keepalive.h"
+
+#include <stdio.h>
+#include <string.h>
+
+#include "base/buf.h"
+#include "base/clock.h"
+#include "cli/json.h"
+#include "cli/screen.h"
+
+#define FAREWELL_MS        1000  /* for a last word: who has no answer by then leaves it to the lease */
+#define PERMANENT_RENEW_MS 10000 /* a permanent instance is registered again, in case the server has forgotten it */
+
+void keeper_init(struct keeper *k, struct cli *cli, const struct registration *r, FILE *tell)
+{
+    *k = (struct keeper){
+        .cli = cli,
+        .registration = r,
+        .tell = tell,
+        .options = cli->client,
+        .backoff = backoff_new(),
+        .next_ms = clock_mono_ms(),
+    };
+    client_init(&k->client, &k->options);
+}
+
+/* Says the first failure of a row; the attempts that follow it are silent. */
+static int lost(struct keeper *k, const char *why)
+{
+    if (k->backoff.ms == 0)
+        (void)cli_fail(CLI_UNREACHABLE, "%s; trying again", why);
+    k->is_registered = false;
+    k->next_ms = clock_mono_ms() + backoff_next_ms(&k->backoff);
+    return CLI_OK;
+}
+
+static int refused(struct keeper *k, struct reply *r)
+{
+    bool may_pass = reply_is_unavailable(r) || strncmp(r->text, "LIMIT", 5) == 0;
+    if (reply_is_unavailable(r) && client_servers(&k->client) > 1)
+        client_leave(&k->client);
+    int status = may_pass ? lost(k, r->text) : cli_fail(CLI_REFUSED, "%s", r->text);
+    reply_fini(r);
+    return status;
+}
+
+static void say_registered(const struct keeper *k, int64_t lease_s, int64_t revision)
+{
+    struct buf out;
+    buf_init(&out, 0);
+    if (k->cli->is_json) {
+        struct json j = json_line(&out);
+        json_text(&j, "event", "registered");
+        json_text(&j, "service", k->registration->service);
+        json_text(&j, "id", k->id);
+        json_int(&j, "lease", lease_s);
+        json_int(&j, "revision", revision);
+        json_line_end(&j);
+    } else {
+        buf_puts(&out, k->was_registered ? "registered again: " : "registered ");
+        screen_text(&out, k->registration->service);
+        buf_putc(&out, ' ');
+        screen_text(&out, k->id);
+        buf_printf(&out, lease_s > 0 ? ", lease %llds\n" : ", permanent\n", (long long)lease_s);
+    }
+    (void)screen_print_to(k->tell, &out);
+    buf_fini(&out);
+}
+
+static void registered(struct keeper *k, struct reply *r)
+{
+    bool is_news = !k->is_registered;
+    snprintf(k->id, sizeof(k->id), "%s", r->items[0].text);
+    k->renew_ms = r->items[1].number > 0 ? (uint64_t)r->items[1].number * 1000 / 3 : PERMANENT_RENEW_MS;
+    k->is_registered = true;
+    k->backoff.ms = 0;
+    k->next_ms = clock_mono_ms() + k->renew_ms;
+    if (client_servers(&k->client) > 1 && k->options.timeout_ms > k->renew_ms)
+        k->options.timeout_ms = (uint32_t)k->renew_ms;
+    if (is_news)
+        say_registered(k, r->items[1].number, r->items[2].number);
+    k->was_registered = true;
+}
+
+static int call_register(struct keeper *k)
+{
+    const char *words[CLIENT_WORDS_MAX + 4];
+    struct reply r;
+    struct err e = {.code = 0};
+    if (k->client.fd < 0 && client_open(&k->client, &e) != 0)
+        return e.code == ERR_IO ? lost(k, e.text) : cli_fail_err(&e);
+    if (client_call(&k->client, words, registration_words(k->registration, words), &r, &e) != 0)
+        return e.code == ERR_IO ? lost(k, e.text) : cli_fail_err(&e);
+    if (r.type == REPLY_ERROR)
+        return refused(k, &r);
+    if (r.type != REPLY_LIST || r.n < 3 || r.items[0].type != REPLY_TEXT)
+        return cli_expect(&r, REPLY_LIST, SIZE_MAX);
+    registered(k, &r);
+    reply_fini(&r);
+    return CLI_OK;
+}
+
+static int call_renew(struct keeper *k)
+{
+    struct reply r;
+    struct err e = {.code = 0};
+    const char *const words[] = {"RENEW", k->registration->service, k->id};
+    if (client_call(&k->client, words, 3, &r, &e) != 0) {
+        k->is_registered = false; /* over a new connection, at once: the server may just have been restarted */
+        return call_register(k);
+    }
+    bool is_renewed = r.type == REPLY_NUMBER;
+    reply_fini(&r);
+    if (!is_renewed) {
+        k->is_registered = false;
+        return call_register(k);
+    }
+    k->next_ms = clock_mono_ms() + k->renew_ms;
+    return CLI_OK;
+}
+
+int keeper_step(struct keeper *k)
+{
+    if (clock_mono_ms() < k->next_ms)
+        return CLI_OK;
+    bool is_permanent = k->renew_ms == PERMANENT_RENEW_MS;
+    return k->is_registered && k->client.fd >= 0 && !is_permanent ? call_renew(k) : call_register(k);
+}
+
+void keeper_drain(struct keeper *k, uint64_t *safe_ms)
+{
+    struct reply r;
+    const char *const words[] = {"DRAIN", k->registration->service, k->id};
+    *safe_ms = 0;
+    if (!k->is_registered || k->client.fd < 0 || cli_call(&k->client, words, 3, &r) != CLI_OK)
+        return;
+    if (r.type == REPLY_NUMBER && r.number > 0)
+        *safe_ms = clock_mono_ms() + (uint64_t)r.number * 1000;
+    reply_fini(&r);
+}
+
+int keeper_end(struct keeper *k)
+{
+    struct reply r;
+    struct err e = {.code = 0};
+    int status = CLI_OK;
+    const char *const words[] = {"DEREGISTER", k->registration->service, k->id};
+    if (k->options.timeout_ms > FAREWELL_MS)
+        k->options.timeout_ms = FAREWELL_MS;
+    if (k->was_registered) {
+        if (k->client.fd < 0 && client_open(&k->client, &e) != 0)
+            status = cli_fail_err(&e);
+        else
+            status = cli_call(&k->client, words, 3, &r);
+        if (status == CLI_OK)
+            reply_fini(&r);
+    }
+    client_close(&k->client);
+    return status;
+}

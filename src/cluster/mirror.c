@@ -1,0 +1,230 @@
+/* The copy of our prefix: all of it once, at one revision, then every change from the next one on.
+ *
+ * The happy path: pages of PAGE keys, each asked for when the registry has been told of the one before; then a watch. A
+ * watch that ends is begun again where it ended.
+ *
+ * What can go wrong:
+ * - etcd has dropped the revisions that a watch would need, was replaced or restored, or an event was lost: all is
+ * copied again. What has not changed is not told again; what etcd does not have any more goes at the end.
+ * - There is no majority when we start: the copy of whichever member answers will do to answer DNS. Nothing is promised
+ * before a linearizable read has confirmed it (freshness.c).
+ * - The first copy came before the node key was ours: then another one tells again what is of our name. */
+#include "cluster/private.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+
+#define PAGE    5000
+#define PAGE_MS 5000 /* for one of them */
+
+static void end_watch(struct cluster *c)
+{
+    struct etcd_watcher *watcher = c->copy.watcher;
+    c->copy.watcher = NULL;
+    if (watcher != NULL)
+        c->parts.etcd->vtable->cancel(watcher);
+}
+
+bool copy_is_followed(const struct cluster *c)
+{
+    return !c->copy.is_wanted && c->copy.watcher != NULL;
+}
+
+void copy_want(struct cluster *c, const char *why)
+{
+    if (c->copy.is_wanted)
+        return;
+    cluster_log(c, LOG_LEVEL_WARN, "copy_again", "etcd", why);
+    c->copy.is_wanted = c->is_paused = true;
+    c->copy.revision = 0;
+    end_watch(c);
+    writes_give_up(c);
+    cluster_wake(c);
+}
+
+void copy_watch_again(struct cluster *c)
+{
+    end_watch(c);
+    cluster_wake(c);
+}
+
+void copy_stop(struct cluster *c)
+{
+    end_watch(c);
+}
+
+/* ── the end of a copy ── */
+
+/* What it did not have. An etcd that was restored may lack what is registered all the same: its owner puts it again
+ * (adopt.c). */
+static int sweep_key(struct cluster *c, struct key *k)
+{
+    if (k->copy == c->copy.number || (k->is_lost && k->owner != NULL))
+        return 0;
+    static const struct store_record gone = {.reason = CHANGE_DEREGISTERED};
+    int rc = !record_path_is_good(k->path) ? 0 : news_copied(c, k->path, &gone, c->copy.revision, 0);
+    if (rc == 0)
+        key_free(c, k);
+    c->counts.repaired += rc == 0;
+    return rc;
+}
+
+static int sweep(struct cluster *c)
+{
+    int rc = 0;
+    for (struct map_node *n = map_each(&c->keys, NULL), *next; n != NULL && rc == 0; n = next) {
+        next = map_each(&c->keys, n);
+        rc = sweep_key(c, CONTAINER_OF(n, struct key, node));
+    }
+    for (struct list *at = c->nodes.next; at != &c->nodes && rc == 0; at = at->next) {
+        struct node *n = CONTAINER_OF(at, struct node, link);
+        if (n->copy != c->copy.number && (n->mod != 0 || n == c->self))
+            rc = node_event(c, n->owner.name, &(struct etcd_kv){.mod_revision = c->copy.revision}, true);
+    }
+    return rc;
+}
+
+static void complete(struct cluster *c)
+{
+    char keys[24];
+    (void)snprintf(keys, sizeof(keys), "%zu", c->keys.len);
+    cluster_log(c, LOG_LEVEL_INFO, "copied", keys, "keys of instances");
+    audit_copied(c, c->copy.revision);
+    values_sweep(c);
+    c->copy.is_wanted = c->copy.is_serializable = false; /* the next one is to be no older than this */
+    c->copy.revision = 0;
+    c->counts.copies++;
+    c->look_ms = 0; /* is it all that there was? */
+    retry_reset(&c->copy.retry);
+}
+
+/* ── reading it ── */
+
+/* The first page says which etcd this is. False: not the one that we know; it is asked again. */
+static bool begin(struct cluster *c, const struct etcd_range_result *r)
+{
+    struct copy *p = &c->copy;
+    const struct etcd_kv *epoch = epoch_find(c, r);
+    if (!epoch_enter(c, &r->header, epoch)) {
+        epoch_raise(c, &r->header, epoch);
+        return false;
+    }
+    p->revision = c->received = r->header.revision;
+    p->is_own = c->session.was_taken;
+    p->number++;
+    c->last = 0;
+    c->leader = (struct leader){.is_asking = c->leader.is_asking};
+    return true;
+}
+
+/* The next page begins with the smallest name behind this one: that has a zero more. Behind a name that is longer than
+ * any of ours come all those that begin alike. */
+static void next_after(struct copy *p, const struct etcd_kv *last)
+{
+    bool is_long = last->key_len >= sizeof(p->next);
+    size_t len = is_long ? sizeof(p->next) - 1 : last->key_len;
+    memcpy(p->next, last->key, len);
+    p->next[len] = is_long ? '\xff' : '\0';
+    p->next_len = len + 1;
+}
+
+static int take(struct cluster *c, const struct etcd_range_result *r)
+{
+    struct copy *p = &c->copy;
+    int rc = 0;
+    for (size_t i = 0; i < r->n && rc == 0; i++)
+        rc = event_copied(c, &r->kvs[i]);
+    if (rc != 0)
+        return rc;
+    if (!r->more || r->n == 0) {
+        rc = sweep(c);
+        if (rc == 0)
+            complete(c);
+        return rc;
+    }
+    next_after(p, &r->kvs[r->n - 1]);
+    return 0;
+}
+
+static void page_done(void *arg, int code, const char *why, const struct etcd_range_result *r)
+{
+    struct cluster *c = arg;
+    struct copy *p = &c->copy;
+    p->is_asking = false;
+    cluster_wake(c);
+    if (etcd_answered(c, code, why)) {
+        if (p->revision == 0 && !begin(c, r))
+            return;
+        if (r->header.cluster == c->epoch.cluster && take(c, r) == 0)
+            return;
+    }
+    /* Without a majority whichever member answers will do, but only if we have nothing. */
+    p->is_serializable = code == ERR_UNAVAILABLE && c->counts.copies == 0 && !p->is_serializable;
+    p->revision = 0;
+    retry_later(c, &p->retry);
+}
+
+static void read_page(struct cluster *c)
+{
+    struct copy *p = &c->copy;
+    char end[KEY_MAX];
+    bool is_first = p->revision == 0;
+    const struct etcd_range r = {
+        .key = is_first ? c->options.prefix : p->next,
+        .key_len = is_first ? c->prefix_len : p->next_len,
+        .end = end,
+        .end_len = etcd_prefix_end(c->options.prefix, c->prefix_len, end),
+        .revision = p->revision,
+        .limit = PAGE,
+        .is_serializable = p->is_serializable,
+    };
+    p->is_asking = true;
+    c->parts.etcd->vtable->range(c->parts.etcd, &r, PAGE_MS, page_done, c);
+}
+
+/* ── following it ── */
+
+static void watch_ended(void *arg, int code, const char *why)
+{
+    struct cluster *c = arg;
+    c->copy.watcher = NULL;
+    (void)etcd_answered(c, code, why);
+    retry_later(c, &c->copy.retry);
+    if (code == ERR_NOTFOUND)
+        copy_want(c, "etcd has dropped the changes since");
+    cluster_wake(c);
+}
+
+static void watch(struct cluster *c)
+{
+    char end[KEY_MAX];
+    const struct etcd_watch w = {
+        .key = c->options.prefix,
+        .key_len = c->prefix_len,
+        .end = end,
+        .end_len = etcd_prefix_end(c->options.prefix, c->prefix_len, end),
+        .from = c->received + 1,
+    };
+    const struct etcd_watch_handler h = {.arg = c, .events = events_received, .ended = watch_ended};
+    c->copy.heard_ms = c->now_ms;
+    c->copy.watcher = c->parts.etcd->vtable->watch(c->parts.etcd, &w, &h);
+    if (c->copy.watcher == NULL)
+        retry_later(c, &c->copy.retry);
+    else
+        cluster_wake(c); /* writes may have waited for it */
+}
+
+void copy_begin(struct cluster *c)
+{
+    struct copy *p = &c->copy;
+    if (copy_is_followed(c) && c->session.was_taken && !p->is_own)
+        copy_want(c, "the node key is ours now, and so is what it owns");
+    if (p->watcher != NULL || p->is_asking || !is_due(c, p->retry.at_ms))
+        return;
+    bool is_told = list_is_empty(&c->events) && c->telling == NULL;
+    if (!p->is_wanted)
+        watch(c);
+    else if (is_told && (c->session.was_taken || c->session.has_failed))
+        read_page(c);
+}

@@ -1,0 +1,99 @@
+/* event=registered service=web id=a-1 address=10.0.0.5 port=80 state=passing
+ * event=state service=web id=a-1 old=passing new=critical why="http://:80/: connection refused" */
+#include "core/io/log.h"
+
+#include <stdio.h>
+#include <string.h>
+
+#include "base/log.h"
+#include "notify/alert_event.h"
+
+static const char *why_held(const struct effect *x, char out[NOTICE_WHY_MAX])
+{
+    char health[NOTICE_WHY_MAX];
+    snprintf(out, NOTICE_WHY_MAX, "flaps, hold %u in a row; %.120s", x->u.change.instance->checks->n_holds,
+             notice_health(x, health));
+    return out;
+}
+
+/* What made a state of another: somebody asked for it, or else health. */
+static const char *why(const struct effect *x, char out[NOTICE_WHY_MAX])
+{
+    if (x->u.change.instance->is_draining)
+        return "DRAIN";
+    if (x->u.change.instance->owner != NULL)
+        return notice_health(x, out);
+    if (x->u.change.new_state == STATE_LOST) {
+        return instance_is_kept(x->u.change.instance) ? "its lease is over; kept for protect_time"
+                                                      : "its lease is over, and the store does not take that";
+    }
+    if (x->u.change.new_state == STATE_HELD && x->u.change.old_state != STATE_LOST)
+        return why_held(x, out);
+    return x->u.change.old_state == STATE_DRAINING ? "DRAIN OFF" : notice_health(x, out);
+}
+
+static void log_policy(const struct effect *x)
+{
+    const struct service *s = x->u.change.service;
+    if (s->is_hidden) {
+        log_event(LOG_LEVEL_WARN, "service_hidden", "service", s->name, "why", "a static name of the zone file wins",
+                  NULL);
+    } else {
+        log_event(LOG_LEVEL_DEBUG, "service_options", "service", s->name, NULL);
+    }
+}
+
+/* A guard that ends has either served its purpose or its time, or a reload switched it off. */
+static const char *why_guard_ended(const struct service *s)
+{
+    uint64_t all = (uint64_t)s->n_served + s->n_failed;
+    if (s->policy.protect_threshold == 0)
+        return "switched off";
+    return (uint64_t)s->n_served * 100 >= all * s->policy.protect_threshold ? "no longer below protect_threshold"
+                                                                            : "protect_time is over";
+}
+
+static void log_guard(enum change_kind kind, const struct service *s)
+{
+    log_event(LOG_LEVEL_WARN, change_kind_name(kind), "service", s->name, "registered", LOG_NUM(s->n_registered),
+              "passing", LOG_NUM(s->n_served), "failed", LOG_NUM(s->n_failed), "why",
+              kind == CHANGE_GUARD_BEGAN ? "below protect_threshold: the failed ones are served, too"
+                                         : why_guard_ended(s),
+              NULL);
+}
+
+void journal_change(void *arg, const struct effect *x)
+{
+    if (log_get_level() < LOG_LEVEL_INFO && x->u.change.instance != NULL)
+        return;
+    const struct description *d = x->u.change.new_desc != NULL ? x->u.change.new_desc : x->u.change.old_desc;
+    const char *service = x->u.change.service->name, *kind = change_kind_name(x->u.change.kind);
+    char text[ADDRESS_TEXT_MAX], reason[NOTICE_WHY_MAX];
+    switch (x->u.change.kind) {
+    case CHANGE_POLICY:
+        log_policy(x);
+        break;
+    case CHANGE_GUARD_BEGAN:
+    case CHANGE_GUARD_ENDED:
+        log_guard(x->u.change.kind, x->u.change.service);
+        break;
+    case CHANGE_STATE:
+        log_event(LOG_LEVEL_INFO, kind, "service", service, "id", d->id, "old",
+                  instance_state_name(x->u.change.old_state), "new", instance_state_name(x->u.change.new_state), "why",
+                  why(x, reason), NULL);
+        break;
+    case CHANGE_REGISTERED:
+    case CHANGE_REPLACED:
+        log_event(LOG_LEVEL_INFO, kind, "service", service, "id", d->id, "address", description_address(d, text),
+                  "port", LOG_NUM(d->port), "state", instance_state_name(x->u.change.new_state), NULL);
+        break;
+    case CHANGE_DEREGISTERED:
+    case CHANGE_EXPIRED:
+    case CHANGE_REMOVED:
+        log_event(LOG_LEVEL_INFO, kind, "service", service, "id", d->id, "state",
+                  instance_state_name(x->u.change.old_state), NULL);
+        break;
+    case CHANGE_RESOLVED: /* nobody is told */
+        break;
+    }
+}

@@ -1,0 +1,40 @@
+noinst_LIBRARIES += libdaemon.a
+libdaemon_a_SOURCES = \
+	src/daemon/args.c \
+	src/daemon/args.h \
+	src/daemon/confine.c \
+	src/daemon/info.c \
+	src/daemon/inputs.c \
+	src/daemon/inputs.h \
+	src/daemon/join.c \
+	src/daemon/metrics.c \
+	src/daemon/reload.c \
+	src/daemon/self_check.c \
+	src/daemon/self_check.h \
+	src/daemon/server.c \
+	src/daemon/server.h \
+	src/daemon/storage.c \
+	src/daemon/upgrade/handover.c \
+	src/daemon/upgrade/handover.h \
+	src/daemon/upgrade/hosts.c \
+	src/daemon/upgrade/leases.c \
+	src/daemon/upgrade/new_process.c \
+	src/daemon/upgrade/new_process.h \
+	src/daemon/upgrade/old_process.c \
+	src/daemon/upgrade/old_process.h
+
+sbin_PROGRAMS += rollcalld
+rollcalld_SOURCES = src/daemon/main.c
+rollcalld_LDADD = libdaemon.a $(IO_LIBS) libdaemon.a $(IO_LIBS)
+
+# `make documents` regenerates the sample configuration and the generated parts of the man pages in the source tree.
+EXTRA_PROGRAMS += src/daemon/docgen
+src_daemon_docgen_SOURCES = src/daemon/docgen.c
+src_daemon_docgen_LDADD = $(PURE_LIBS)
+CLEANFILES += src/daemon/docgen$(EXEEXT)
+
+documents: src/daemon/docgen$(EXEEXT)
+	src/daemon/docgen$(EXEEXT) sample >sample.tmp && mv sample.tmp $(srcdir)/contrib/rollcalld.conf
+	src/daemon/docgen$(EXEEXT) man $(srcdir)/man/rollcalld.conf.5 >man.tmp && mv man.tmp $(srcdir)/man/rollcalld.conf.5
+	src/daemon/docgen$(EXEEXT) man $(srcdir)/man/rollcall-http.7 >man.tmp && mv man.tmp $(srcdir)/man/rollcall-http.7
+.PHONY: documents

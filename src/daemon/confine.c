@@ -1,0 +1,51 @@
+/* From here on the server can do little: root is given up, then most system calls. What needs more was done before. */
+#include "config.h" /* _GNU_SOURCE */
+
+#include "daemon/server.h"
+
+#include <unistd.h>
+
+#include "base/log.h"
+#include "sys/privileges.h"
+#include "sys/sandbox.h"
+
+static int drop_privileges(const struct server *s, struct err *e)
+{
+    const char *user = s->inputs->config->server.user;
+    if (user == NULL && geteuid() == 0 && !s->source.is_dev) {
+        log_event(LOG_LEVEL_WARN, "runs_as_root", "why", "there is no user rollcall, or a script has a user of its own",
+                  "remedy", "set [server] user, to root if that is meant", NULL);
+    }
+    return user != NULL ? privileges_drop(user, e) : 0;
+}
+
+bool server_runs_programs(const struct config *c)
+{
+    size_t i = 0;
+    while (i < c->n_notify && !notifier_runs_programs(&c->notify[i]))
+        i++;
+    return c->n_scripts > 0 || i < c->n_notify;
+}
+
+/* A library that makes an unusual call, or a kernel without filters, is no reason to have no name server. */
+static void enter_sandbox(struct server *s)
+{
+    const struct config *c = s->inputs->config;
+    const struct sandbox_options o = {.runs_programs = server_runs_programs(c),
+                                      .is_strict = c->server.sandbox == CONFIG_SANDBOX_STRICT};
+    struct err e;
+    if (c->server.sandbox == CONFIG_SANDBOX_NO)
+        return;
+    if (sandbox_enter(&o, &e) == 0)
+        s->runs_no_programs = !o.runs_programs;
+    else
+        log_event(LOG_LEVEL_WARN, "no_sandbox", "why", e.text, NULL);
+}
+
+int server_confine(struct server *s, struct err *e)
+{
+    int rc = drop_privileges(s, e);
+    if (rc == 0)
+        enter_sandbox(s);
+    return rc;
+}

@@ -1,0 +1,79 @@
+/* Writes the documents that are generated from the tables of options, of HTTP's routes and of metrics:
+ *
+ *     write_documents sample             the commented sample, to standard output
+ *     write_documents man FILE           FILE, with the text between its two markers written anew, to standard output
+ *
+ * Run by `make documents`; not installed. A test compares what is in the repository with what this would write. */
+#include <stdio.h>
+#include <string.h>
+
+#include "config/config.h"
+#include "http/api/metrics.h"
+#include "http/manual.h"
+
+static const struct part {
+    const char *begin, *end;
+    void (*write)(struct buf *out);
+} parts[] = {{".\\\" options begin", ".\\\" options end", config_write_man},
+             {".\\\" paths begin", ".\\\" paths end", http_write_man},
+             {".\\\" metrics begin", ".\\\" metrics end", figures_write_man}};
+
+static int write_text(struct buf *text)
+{
+    if (text->failed || fwrite(text->data, 1, text->len, stdout) != text->len || fflush(stdout) != 0) {
+        fprintf(stderr, "write_documents: cannot write\n");
+        return 1;
+    }
+    return 0;
+}
+
+static const struct part *begun(const char *line)
+{
+    for (size_t i = 0; i < sizeof(parts) / sizeof(parts[0]); i++)
+        if (strncmp(line, parts[i].begin, strlen(parts[i].begin)) == 0)
+            return &parts[i];
+    return NULL;
+}
+
+static int splice_page(FILE *page, struct buf *text)
+{
+    char line[4096];
+    const struct part *inside = NULL;
+    bool was_inside = false;
+    while (fgets(line, sizeof(line), page) != NULL) {
+        if (inside != NULL && strncmp(line, inside->end, strlen(inside->end)) == 0)
+            inside = NULL;
+        if (inside == NULL)
+            fputs(line, stdout);
+        if (inside == NULL && (inside = begun(line)) != NULL) {
+            was_inside = true;
+            buf_reset(text);
+            inside->write(text);
+            if (write_text(text) != 0)
+                return 1;
+        }
+    }
+    return was_inside && inside == NULL && fflush(stdout) == 0 ? 0 : 1;
+}
+
+int main(int argc, char **argv)
+{
+    struct buf text;
+    int status = 2;
+    buf_init(&text, 0);
+    if (argc == 2 && strcmp(argv[1], "sample") == 0) {
+        config_write_sample(&text);
+        status = write_text(&text);
+    } else if (argc == 3 && strcmp(argv[1], "man") == 0) {
+        FILE *page = fopen(argv[2], "re");
+        status = page != NULL ? splice_page(page, &text) : 1;
+        if (status != 0)
+            fprintf(stderr, "write_documents: %s cannot be read, or lacks its markers\n", argv[2]);
+        if (page != NULL)
+            fclose(page);
+    } else {
+        fprintf(stderr, "usage: write_documents sample | man FILE\n");
+    }
+    buf_fini(&text);
+    return status;
+}

@@ -1,0 +1,114 @@
+/* rollcalld: arguments, files, log; then the server until a signal. Exit status: 0, 1 (it cannot run), 2 (usage), 3
+ * (another process has its place in the cluster). */
+#include "config.h" /* _GNU_SOURCE */
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "base/log.h"
+#include "daemon/args.h"
+#include "daemon/inputs.h"
+#include "daemon/server.h"
+#include "servicefile/io/module.h"
+#include "sys/daemonize.h"
+
+enum { EXIT_USAGE = 2, EXIT_SUPERSEDED = 3 };
+
+static int complain(const struct err *e)
+{
+    fprintf(stderr, "rollcalld: %s\n", e->text);
+    return EXIT_FAILURE;
+}
+
+static void print_wrong(const char *text)
+{
+    fprintf(stderr, "rollcalld: %s\n", text);
+}
+
+static int run(const struct options *o, struct inputs *in)
+{
+    struct server s;
+    struct err e;
+    int background_fd = -1;
+    if (o->is_background && background_begin(&background_fd, &e) != 0) {
+        inputs_free(in);
+        return complain(&e);
+    }
+    int rc = server_start(&s, &o->source, in, o->replaces, &e);
+    if (rc == 0 && server_join(&s))
+        rc = server_take_over(&s, &e);
+    if (rc == 0 && s.end == SERVER_GOES_ON) {
+        server_tell_ready(&s, o->ready_fd);
+        if (background_fd >= 0)
+            background_ready(background_fd);
+        server_run(&s);
+    }
+    if (rc == 0)
+        server_leave(&s);
+    else
+        log_event(LOG_LEVEL_ERROR, "start_failed", "why", e.text, NULL);
+    server_stop(&s);
+    if (FREES_AT_EXIT)
+        server_free(&s); /* seconds at a million instances, for what the kernel takes back at once */
+    if (rc == 0)
+        log_event(LOG_LEVEL_INFO, "stopped", NULL);
+    if (s.end == SERVER_IS_SUPERSEDED)
+        return EXIT_SUPERSEDED; /* to start again would take the place back, and so on */
+    return rc == 0 && s.end != SERVER_HAS_FAILED ? EXIT_SUCCESS : EXIT_FAILURE;
+}
+
+static int test_or_run(struct options *o)
+{
+    struct inputs *in;
+    struct err e;
+    bool is_test = o->action == OPTIONS_TEST;
+    if (!o->is_file_given && !o->source.is_dev && access(ROLLCALL_CONFIG, F_OK) == 0)
+        o->source.path = ROLLCALL_CONFIG;
+    int rc = inputs_load(&o->source, &in, &e);
+    if (rc == 0 && !is_test) {
+        if (strcmp(in->config->server.log, "syslog") == 0)
+            log_open_syslog("rollcalld");
+        log_set_level(in->config->server.log_level);
+    }
+    if (rc != 0)
+        return complain(&e);
+    if (is_test && services_check(in, print_wrong) != 0) {
+        inputs_free(in);
+        return EXIT_FAILURE;
+    }
+    if (is_test) {
+        printf("rollcalld: %s is good\n", o->source.path != NULL ? o->source.path : "the built-in configuration");
+        inputs_free(in);
+        return EXIT_SUCCESS;
+    }
+    return run(o, in);
+}
+
+int main(int argc, char **argv)
+{
+    struct options o;
+    struct err e;
+    int status = EXIT_SUCCESS;
+    log_open_stderr();
+    if (options_parse(argc, argv, &o, &e) != 0) {
+        complain(&e);
+        options_fini(&o);
+        return EXIT_USAGE;
+    }
+    switch (o.action) {
+    case OPTIONS_HELP:
+        options_help(stdout);
+        break;
+    case OPTIONS_VERSION:
+        printf("rollcalld %s\n", PACKAGE_VERSION);
+        break;
+    case OPTIONS_TEST:
+    case OPTIONS_RUN:
+        status = test_or_run(&o);
+        break;
+    }
+    options_fini(&o);
+    return status;
+}

@@ -1,0 +1,301 @@
+/* Making a configuration hold, at start and while running.
+ *
+ * A reload reads everything before it changes anything; what is wrong in a file is said in one log line and nothing has
+ * happened. What can still fail then is memory (or a user of a script): the steps are then taken back by applying the
+ * old inputs again. Options that need a restart are named and keep their old value. */
+#include "config.h" /* _GNU_SOURCE */
+
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "base/log.h"
+#include "base/must.h"
+#include "daemon/server.h"
+#include "sys/sd_notify.h"
+
+/* Without ns_address the name servers of a domain are at the addresses that are really listened on. */
+struct ns_addresses {
+    uint8_t v4[CONFIG_LIST_MAX][4], v6[CONFIG_LIST_MAX][16];
+    size_t n_v4, n_v6;
+};
+
+/* The same address with another port. */
+static bool is_listened_before(const struct sockets *s, size_t i)
+{
+    for (size_t k = 0; k < i; k++)
+        if (s->dns[k].is_v6 == s->dns[i].is_v6 &&
+            memcmp(s->dns[k].address, s->dns[i].address, s->dns[i].is_v6 ? 16 : 4) == 0)
+            return true;
+    return false;
+}
+
+static void ns_of_sockets(const struct sockets *s, struct ns_addresses *out)
+{
+    for (size_t i = 0; i < s->n_dns; i++) {
+        if (listen_is_wildcard(&s->dns[i]) || is_listened_before(s, i))
+            continue;
+        if (s->dns[i].is_v6)
+            memcpy(out->v6[out->n_v6++], s->dns[i].address, 16);
+        else
+            memcpy(out->v4[out->n_v4++], s->dns[i].address, 4);
+    }
+}
+
+/* Resolvers that are to be sent here by a delegation need the address. */
+static void warn_of_ns(const struct names *n)
+{
+    for (size_t i = 0; i < n->n_domains; i++) {
+        const struct publish_domain *d = &n->domains[i];
+        struct dns_name ns = d->apex;
+        char text[DNS_NAME_TEXT_MAX];
+        if (dns_name_prepend(&ns, "ns", 2) != 0 ||
+            (d->zone != NULL && (zone_find(d->zone, &d->apex, DNS_NS) != NULL ||
+                                 zone_find(d->zone, &ns, DNS_A) != NULL || zone_find(d->zone, &ns, DNS_AAAA) != NULL)))
+            continue;
+        log_event(LOG_LEVEL_WARN, "ns_without_address", "name", dns_name_text(ns.wire, text), "why",
+                  "only wildcards are listened on; set [dns] ns_address if other servers delegate to this one", NULL);
+    }
+}
+
+static bool has_failover(const struct config *c)
+{
+    bool has_some = c->dns.policy.failover[0] != 0;
+    for (size_t i = 0; i < c->n_services; i++)
+        has_some |= c->services[i].policy.failover[0] != 0;
+    return has_some;
+}
+
+struct resolvers {
+    struct config_network networks[ACL_MAX];
+    size_t n;
+};
+
+static bool add_resolver(void *arg, const struct config_network *network)
+{
+    struct resolvers *r = arg;
+    if (r->n == ACL_MAX)
+        return false;
+    r->networks[r->n++] = *network;
+    return true;
+}
+
+static int apply_names(struct server *s, const struct inputs *in)
+{
+    const struct config *c = in->config;
+    struct ns_addresses ns = {.n_v4 = c->dns.n_ns_v4, .n_v6 = c->dns.n_ns_v6};
+    memcpy(ns.v4, c->dns.ns_v4, sizeof(ns.v4));
+    memcpy(ns.v6, c->dns.ns_v6, sizeof(ns.v6));
+    if (ns.n_v4 + ns.n_v6 == 0)
+        ns_of_sockets(&s->sockets, &ns);
+    if (ns.n_v4 + ns.n_v6 == 0)
+        warn_of_ns(&in->names);
+    char region[REGION_NAME_MAX + 1];
+    struct resolvers resolvers = {.n = 0};
+    forwarding_networks(&c->dns.client_subnet_from, add_resolver, &resolvers);
+    struct publish_options o = {
+        .domains = in->names.domains,
+        .n_domains = in->names.n_domains,
+        .negative_ttl_s = c->dns.negative_ttl_s,
+        .ttl_min_s = c->dns.ttl_min_s,
+        .ttl_s = c->dns.policy.ttl_s,
+        .ns_v4 = ns.v4,
+        .n_ns_v4 = ns.n_v4,
+        .ns_v6 = ns.v6,
+        .n_ns_v6 = ns.n_v6,
+        .limits = {.is_ra_always = c->dns.ra_always,
+                   .has_chaos = c->dns.chaos,
+                   .version = "rollcall " PACKAGE_VERSION,
+                   .server_id = s->id},
+        .clusters = in->names.clusters,
+        .n_clusters = in->names.n_clusters,
+        .has_failover = has_failover(c),
+        .regions = {.regions = c->regions,
+                    .n = c->n_regions,
+                    .own = c->dns.region != NULL ? label_fold(c->dns.region, region) : NULL,
+                    .threshold = (uint8_t)c->dns.region_threshold,
+                    .resolvers = resolvers.networks,
+                    .n_resolvers = resolvers.n},
+    };
+    memcpy(o.failover, c->dns.policy.failover, sizeof(o.failover));
+    return publish_configure(s->publisher, &o, turn_time(s->turn)->now_ms);
+}
+
+void server_registry_options(const struct server *s, const struct config *c, struct registry_options *out)
+{
+    *out = c->registry.options;
+    out->domains = c->dns.domains;
+    out->n_domains = c->dns.n_domains;
+    out->is_shared = s->store_vtable->is_shared;
+    out->lease_slack_ms = out->is_shared ? s->first->config->etcd.freshness_ms : 0;
+}
+
+/* Policies, sections and reserved names; each step's effects are carried out before the next one. */
+static int apply_registry(struct server *s, const struct inputs *in)
+{
+    const struct config *c = in->config;
+    const struct core_time *t = turn_time(s->turn);
+    struct effects x;
+    struct registry_options options;
+    server_registry_options(s, c, &options);
+    struct service_section *sections = calloc(c->n_services + 1, sizeof(*sections));
+    if (sections == NULL)
+        return ERR_NOMEM;
+    for (size_t i = 0; i < c->n_services; i++)
+        sections[i] = (struct service_section){.name = c->services[i].name, .policy = c->services[i].policy};
+    effects_init(&x);
+    int rc = registry_configure(s->registry, &options, &c->dns.policy, sections, c->n_services, t->now_ms, &x);
+    if (rc == 0) {
+        core_effects(s->core, &x, t);
+        rc =
+            registry_reserve(s->registry, (const char *const *)in->names.reserved, in->names.n_reserved, t->now_ms, &x);
+    }
+    if (rc == 0)
+        core_effects(s->core, &x, t);
+    effects_fini(&x);
+    free(sections);
+    return rc;
+}
+
+void server_worker_options(struct server *s, const struct inputs *in, struct worker_options *out)
+{
+    const struct config *c = in->config;
+    memset(out, 0, sizeof(*out));
+    acl_init(&out->acl);
+    out->acl.is_for_all = c->dns.n_allow == 0;
+    for (size_t i = 0; i < c->dns.n_allow; i++)
+        must(acl_add(&out->acl, &c->dns.allow[i])); /* the list is shorter */
+    struct forward_options names;
+    forwarding_options(&s->forwarding, c, &s->sockets, out, &names);
+    out->forward.mark = s->mark;
+    resolver_configure(s->resolver, &names);
+    limits_options(&s->limits, in, out);
+    memcpy(s->forwarding.servers, out->forward.servers, sizeof(s->forwarding.servers));
+    s->forwarding.n_servers = out->forward.n_servers;
+    const struct forward_route *others = forward_route_find(&out->forward, (const uint8_t *)"", 1);
+    s->upstreams.servers = others != NULL ? others->servers : 0;
+    out->tcp = (struct tcp_options){
+        .idle_ms = c->dns.tcp_idle_ms,
+        .clients = c->dns.tcp_clients,
+        .clients_per_address = c->dns.tcp_clients_per_address,
+    };
+}
+
+static void configure_workers(struct server *s, const struct inputs *in)
+{
+    struct worker_options o;
+    server_worker_options(s, in, &o);
+    for (unsigned i = 0; i < s->n_workers; i++)
+        worker_configure(s->workers[i], &o);
+}
+
+void server_configure_workers(void *server)
+{
+    struct server *s = server;
+    configure_workers(s, s->inputs);
+}
+
+/* What cannot fail. */
+static void apply_limits(struct server *s, const struct inputs *in)
+{
+    const struct config *c = in->config;
+    struct control_limits limits = {
+        .clients = c->registry.clients,
+        .line_max = c->registry.line_max,
+        .output_max = c->registry.output_max,
+    };
+    if (s->workers != NULL)
+        configure_workers(s, in);
+    health_set_max_probes(s->health, c->health.max_probes);
+    control_configure(s->control, &limits, &c->registry.options, in->password);
+    if (s->httpd != NULL) {
+        struct httpd_limits http;
+        server_http_limits(c, &http);
+        httpd_configure(s->httpd, &http, &c->registry.options, in->tokens);
+    }
+    log_set_level(c->server.log_level);
+}
+
+int server_apply(struct server *s, const struct inputs *in, struct err *e)
+{
+    if (s->runs_no_programs && server_runs_programs(in->config)) {
+        return err_set(e, ERR_BADARG,
+                       "the first [script NAME], or [notify NAME] with a program, needs a restart: the sandbox of a "
+                       "server without them runs no program");
+    }
+    int rc = prober_set_scripts(s->prober, in->config->scripts, in->config->n_scripts, e);
+    if (rc == 0)
+        rc = notifiers_configure(s->notifiers, in->config, e);
+    if (rc != 0)
+        return rc;
+    notifying_configure(s, in->config);
+    rc = apply_registry(s, in);
+    if (rc == 0)
+        rc = apply_names(s, in);
+    if (rc != 0)
+        return err_set(e, rc, "%s", err_meaning(rc));
+    apply_limits(s, in);
+    return 0;
+}
+
+/* By name, in the same order. */
+static bool has_same_regions(const struct config *a, const struct config *b)
+{
+    bool is_same = a->n_regions == b->n_regions;
+    for (size_t i = 0; is_same && i < a->n_regions; i++)
+        is_same = strcmp(a->regions[i].name, b->regions[i].name) == 0;
+    return is_same;
+}
+
+static int read_and_apply(struct server *s, struct err *e)
+{
+    struct inputs *next;
+    if (publish_behind_since_ms(s->publisher) != 0) /* a whole world more that could not be freed */
+        return err_set(e, ERR_UNAVAILABLE, "the answers are behind: a worker thread stands still");
+    struct buf fixed;
+    int rc = inputs_load(&s->source, &next, e);
+    if (rc != 0)
+        return rc;
+    rc = server_apply(s, next, e);
+    if (rc != 0) {
+        struct err ignored;
+        if (server_apply(s, s->inputs, &ignored) != 0) {
+            log_event(LOG_LEVEL_ERROR, "reload_half", "why", ignored.text, NULL);
+            return rc; /* `next` may be in use */
+        }
+        inputs_free(next);
+        return rc;
+    }
+    buf_init(&fixed, 0);
+    config_fixed_changes(s->first->config, next->config, &fixed);
+    if (fixed.len > 0)
+        log_event(LOG_LEVEL_WARN, "restart_needed", "options", buf_cstr(&fixed), NULL);
+    buf_fini(&fixed);
+    server_http_look(s);
+    bool is_elsewhere = !has_same_regions(s->inputs->config, next->config);
+    forwarding_watch(&s->forwarding, next->config);
+    configure_workers(s, next); /* now names of upstreams are known that were before */
+    if (s->inputs != s->first)
+        inputs_free(s->inputs);
+    s->inputs = next;
+    if (is_elsewhere)
+        regions_look(s);
+    if (s->services != NULL)
+        services_load(s->services, next->config);
+    return 0;
+}
+
+void server_reload(struct server *s)
+{
+    struct err e;
+    supervisor_tell_reloading();
+    int rc = read_and_apply(s, &e);
+    if (rc == 0) {
+        s->reloads++;
+        log_event(LOG_LEVEL_INFO, "reloaded", "file", s->source.path, NULL);
+    } else {
+        s->failed_reloads++;
+        log_event(LOG_LEVEL_ERROR, "reload_failed", "why", e.text, "now", "everything is as before", NULL);
+    }
+    supervisor_tell("READY=1");
+}

@@ -1,0 +1,301 @@
+/* The store of the server: which one, where its file is, and taking back what it holds.
+ *
+ * What can go wrong: the file is not to be had, damaged, or holds what is no instance. Then the server does not start,
+ * because a registry that forgot something would be believed. */
+#include "config.h" /* _GNU_SOURCE */
+
+#include "daemon/server.h"
+
+#include <errno.h>
+#include <inttypes.h>
+#include <limits.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <time.h>
+#include <unistd.h>
+
+#include "base/clock.h"
+#include "base/list.h"
+#include "base/log.h"
+#include "store/io/backends.h"
+#include "store/io/sqlite.h"
+#include "sys/mkdir.h"
+
+#define SAVED_IN "/tmp/rollcalld-XXXXXX"
+
+/* The file of a store that has one: as configured, or in the state directory. NULL: no memory. */
+static char *store_path(const struct config *c)
+{
+    char *path;
+    if (c->store.path != NULL)
+        return strdup(c->store.path);
+    return asprintf(&path, "%s/registry.db", c->server.state_dir) >= 0 ? path : NULL;
+}
+
+int server_store_find(struct server *s)
+{
+    const struct config *c = s->inputs->config;
+    s->store_vtable = strcmp(c->store.type, "etcd") == 0 ? &store_cluster : store_find(c->store.type);
+    if (s->store_vtable->is_shared)
+        return 0;
+    s->store_path = store_path(c);
+    if (s->store_path == NULL)
+        return ERR_NOMEM;
+    if (s->store_vtable->is_durable)
+        (void)folder_make(s->store_path, c->server.user);
+    return 0;
+}
+
+/* Where other nodes reach this one: as configured, or a listener with the port that it really has. */
+static const char *node_address(const struct server *s, char out[LISTEN_TEXT_MAX])
+{
+    const struct config *c = s->inputs->config;
+    return c->etcd.address != NULL ? c->etcd.address
+                                   : listen_text(&s->sockets.registry.at[config_node_listener(c)], out);
+}
+
+int server_store_open(struct server *s, struct err *e)
+{
+    char address[LISTEN_TEXT_MAX];
+    int taken = s->predecessor.fd >= 0 ? predecessor_take_registry(s, e) : 0;
+    if (taken != 0)
+        return taken;
+    if (!s->store_vtable->is_shared)
+        return s->store_vtable->open(s->store_path, turn_wake, s->turn, &s->store, e);
+    const struct node_parts parts = {.loop = s->loop,
+                                     .turn = s->turn,
+                                     .inputs = s->inputs,
+                                     .address = node_address(s, address),
+                                     .seed = server_random(),
+                                     .kept = notifying_kept,
+                                     .kept_arg = s};
+    int rc = node_new(&parts, &s->node, e);
+    if (rc == 0)
+        s->store = cluster_store(node_cluster(s->node));
+    return rc;
+}
+
+void server_store_close(struct server *s)
+{
+    if (s->store != NULL && !s->store_vtable->is_shared) {
+        notifying_flush(s);
+        s->store_vtable->close(s->store);
+    }
+}
+
+/* Those that the store has notes of, until the files that define them are read. */
+struct note {
+    struct list link;
+    struct store_record record; /* names in `names` */
+    char names[];
+};
+
+static int keep_note(struct server *s, const struct store_record *rec)
+{
+    size_t service = strlen(rec->service) + 1, id = strlen(rec->id) + 1;
+    struct note *n = malloc(sizeof(*n) + service + id);
+    if (n == NULL)
+        return ERR_NOMEM;
+    n->record = *rec;
+    n->record.service = memcpy(n->names, rec->service, service);
+    n->record.id = memcpy(n->names + service, rec->id, id);
+    list_init(&n->link);
+    list_push(&s->notes, &n->link);
+    return 0;
+}
+
+static struct note *pop_note(struct server *s)
+{
+    struct note *n = !list_is_empty(&s->notes) ? CONTAINER_OF(s->notes.next, struct note, link) : NULL;
+    if (n != NULL)
+        list_remove(&n->link);
+    return n;
+}
+
+void server_store_presume(struct server *s)
+{
+    const struct core_time *t = turn_time(s->turn);
+    struct effects x;
+    effects_init(&x);
+    for (struct note *n; (n = pop_note(s)) != NULL; free(n)) {
+        if (registry_presume(s->registry, &n->record, t->now_ms, &x) == ERR_NOTFOUND)
+            core_forget(s->core, n->record.service, n->record.id);
+        core_effects(s->core, &x, t);
+    }
+    effects_fini(&x);
+}
+
+void server_store_free(struct server *s)
+{
+    for (struct note *n; (n = pop_note(s)) != NULL;)
+        free(n);
+    free(s->store_path);
+}
+
+struct restored {
+    struct server *server;
+    uint64_t instances, held, away_ms;
+};
+
+static int restore_one(const struct store_record *rec, void *arg)
+{
+    struct restored *r = arg;
+    if (rec->is_note)
+        return keep_note(r->server, rec);
+    r->instances += rec->desc != NULL;
+    r->held += rec->desc == NULL;
+    r->away_ms = rec->away_ms;
+    return core_restore(r->server->core, rec, turn_time(r->server->turn));
+}
+
+static const struct store_vtable *vtable_of(const struct store *s)
+{
+    return *(const struct store_vtable *const *)(const void *)s;
+}
+
+static int carry_one(void *to, const char *key, const void *value, size_t len)
+{
+    return vtable_of(to)->keep(to, key, value, len);
+}
+
+int server_store_carry(struct store *from, struct store *to, struct err *e)
+{
+    return vtable_of(from)->kept(from, carry_one, to, e);
+}
+
+/* What a server that keeps nothing has written for this one. */
+static int load_saved(struct server *s, struct restored *r, struct err *e)
+{
+    struct store *store;
+    int rc = store_sqlite.open(s->predecessor.saved, turn_wake, s->turn, &store, e);
+    if (rc == 0) {
+        rc = store_sqlite.load(store, restore_one, r, e);
+        if (rc == 0)
+            rc = server_store_carry(store, s->store, e);
+        store_sqlite.close(store);
+    }
+    return rc;
+}
+
+int server_store_load(struct server *s, struct err *e)
+{
+    struct restored r = {.server = s};
+    uint64_t begin_ms = clock_mono_ms();
+    if (s->store_vtable->is_shared) {
+        answers_set_view(s->answers, VIEW_NONE); /* what it holds comes as news */
+        return 0;
+    }
+    int rc =
+        s->predecessor.saved[0] != '\0' ? load_saved(s, &r, e) : s->store_vtable->load(s->store, restore_one, &r, e);
+    if (rc == 0 && s->predecessor.fd >= 0 && s->predecessor.leases >= 0)
+        server_leases_take(s, s->predecessor.leases);
+    if (rc == 0 && r.instances + r.held > 0) {
+        log_event(LOG_LEVEL_INFO, "restored", "instances", LOG_NUM(r.instances), "held", LOG_NUM(r.held), "away_ms",
+                  r.away_ms != UINT64_MAX ? LOG_NUM(r.away_ms) : "unknown", "took_ms",
+                  LOG_NUM(clock_mono_ms() - begin_ms), NULL);
+    }
+    return rc;
+}
+
+/* ── for the process that goes on ── */
+
+struct saving {
+    struct store *store;
+    size_t n_waiting;
+};
+
+/* Waits until some of it is written. */
+static int take_news(struct saving *to)
+{
+    const struct timespec moment = {.tv_nsec = 1000000};
+    struct store_news news[64];
+    size_t n = store_sqlite.poll(to->store, news, sizeof(news) / sizeof(news[0]));
+    for (size_t i = 0; i < n; i++)
+        if (news[i].kind != NEWS_DONE)
+            return ERR_IO;
+    to->n_waiting -= n;
+    if (n == 0)
+        (void)nanosleep(&moment, NULL);
+    return 0;
+}
+
+static int save_one(const struct store_op *op, void *arg)
+{
+    struct saving *to = arg;
+    int rc;
+    while ((rc = store_sqlite.submit(to->store, op)) == ERR_UNAVAILABLE && (rc = take_news(to)) == 0) {
+        /* it has too much to write already */
+    }
+    to->n_waiting += rc == 0;
+    return rc;
+}
+
+static int save_all(const struct server *s, struct store *store)
+{
+    struct saving to = {.store = store};
+    int rc = registry_save(s->registry, turn_time(s->turn)->now_ms, save_one, &to);
+    while (rc == 0 && to.n_waiting > 0)
+        rc = take_news(&to);
+    return rc;
+}
+
+int server_store_save(struct server *s, char **path, struct err *e)
+{
+    struct store *store;
+    char folder[] = SAVED_IN;
+    if (mkdtemp(folder) == NULL || asprintf(path, "%s/registry.db", folder) < 0) {
+        *path = NULL;
+        return err_set(e, ERR_IO, "%s: %s", folder, strerror(errno));
+    }
+    int rc = store_sqlite.open(*path, turn_wake, s->turn, &store, e);
+    if (rc == 0) {
+        rc = server_store_carry(s->store, store, e);
+        if (rc == 0)
+            rc = save_all(s, store);
+        store_sqlite.close(store);
+        if (rc != 0)
+            err_set(e, rc, "what is registered could not be written to %s", *path);
+    }
+    return rc;
+}
+
+void server_store_mend(struct server *s)
+{
+    if (save_all(s, s->store) != 0) {
+        log_event(LOG_LEVEL_ERROR, "store_incomplete", "why",
+                  "what a successor that failed has changed in it could not be written again", NULL);
+    }
+}
+
+void server_store_discard(char **path)
+{
+    static const char *const parts[] = {"", "-wal", "-shm", ".lock"};
+    char name[PATH_MAX];
+    for (size_t i = 0; *path != NULL && i < sizeof(parts) / sizeof(parts[0]); i++) {
+        snprintf(name, sizeof(name), "%s%s", *path, parts[i]);
+        (void)unlink(name);
+    }
+    if (*path != NULL)
+        folder_remove(*path);
+    free(*path);
+    *path = NULL;
+}
+
+void server_store_info(void *arg, struct buf *out)
+{
+    const struct server *s = arg;
+    struct store_status now = {.registry = s->registry_id};
+    if (s->store_vtable->status != NULL)
+        s->store_vtable->status(s->store, &now);
+    command_info_line(out, "store", "%s", s->store_vtable->name);
+    command_info_line(out, "durable", "%d", s->store_vtable->is_durable);
+    command_info_line(out, "registry_id", "%016" PRIx64, now.registry);
+    if (s->store_vtable->status == NULL)
+        return;
+    command_info_line(out, "store_path", "%s", now.path != NULL ? now.path : "");
+    command_info_line(out, "store_writes", "%" PRIu64, now.writes);
+    command_info_line(out, "store_commits", "%" PRIu64, now.commits);
+    command_info_line(out, "store_waiting", "%" PRIu64, now.waiting);
+    command_info_line(out, "store_failing", "%s", now.failing);
+}

@@ -1,0 +1,124 @@
+/* An abstract name belongs to nobody, so both sides look who the other one is: root, or the same user. A stranger who
+ * takes the name first, or the places of those who wait, can keep a server from being replaced, and nothing else. */
+#include "config.h" /* _GNU_SOURCE */
+
+#include "daemon/upgrade/handover.h"
+
+#include <errno.h>
+#include <stddef.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/socket.h>
+#include <sys/time.h>
+#include <sys/un.h>
+#include <unistd.h>
+
+#include "net/listen.h"
+
+#define PATIENCE_S 60 /* with a server that saves a million instances, or hangs */
+#define CONNECT_S  5  /* for a place among those who wait for it */
+
+static socklen_t name_of(const struct config_listen *at, struct sockaddr_un *out)
+{
+    char text[LISTEN_TEXT_MAX];
+    *out = (struct sockaddr_un){.sun_family = AF_UNIX};
+    int n = snprintf(out->sun_path + 1, sizeof(out->sun_path) - 1, "rollcalld/%.90s", listen_text(at, text));
+    return (socklen_t)(offsetof(struct sockaddr_un, sun_path) + 1 + (size_t)n);
+}
+
+static bool may_talk(int fd, uid_t self, struct ucred *who)
+{
+    socklen_t len = sizeof(*who);
+    return getsockopt(fd, SOL_SOCKET, SO_PEERCRED, who, &len) == 0 && (who->uid == 0 || who->uid == self);
+}
+
+int handover_listen(const struct config_listen *at)
+{
+    struct sockaddr_un name;
+    socklen_t len = name_of(at, &name);
+    int fd = socket(AF_UNIX, SOCK_SEQPACKET | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
+    if (fd >= 0 && (bind(fd, (struct sockaddr *)&name, len) != 0 || listen(fd, 1) != 0)) {
+        int error = errno;
+        close(fd);
+        errno = error;
+        return -1;
+    }
+    return fd;
+}
+
+int handover_accept(int listener, pid_t *pid)
+{
+    struct ucred who;
+    int fd = accept4(listener, NULL, NULL, SOCK_NONBLOCK | SOCK_CLOEXEC);
+    if (fd >= 0 && !may_talk(fd, geteuid(), &who)) {
+        close(fd);
+        return -1;
+    }
+    *pid = fd >= 0 ? who.pid : 0;
+    return fd;
+}
+
+int handover_connect(const struct config_listen *at, uid_t self, int *fd, struct err *e)
+{
+    struct sockaddr_un name;
+    struct ucred who;
+    char text[LISTEN_TEXT_MAX];
+    const struct timeval patience = {.tv_sec = PATIENCE_S}, connect_time = {.tv_sec = CONNECT_S};
+    socklen_t len = name_of(at, &name);
+    *fd = socket(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0);
+    if (*fd >= 0 && setsockopt(*fd, SOL_SOCKET, SO_RCVTIMEO, &patience, sizeof(patience)) == 0 &&
+        setsockopt(*fd, SOL_SOCKET, SO_SNDTIMEO, &connect_time, sizeof(connect_time)) == 0 &&
+        connect(*fd, (struct sockaddr *)&name, len) == 0) {
+        bool is_welcome = may_talk(*fd, self, &who) && (geteuid() == 0 || geteuid() == who.uid);
+        return is_welcome ? 0
+                          : err_set(e, ERR_NOAUTH, "the server on %s runs as user %u; replace it as that user",
+                                    listen_text(at, text), (unsigned)who.uid);
+    }
+    return errno == ECONNREFUSED
+               ? err_set(e, ERR_NOTFOUND, "there is no server on %s to replace; start without --replace",
+                         listen_text(at, text))
+               : err_set(e, ERR_IO, "cannot talk to the server on %s: %s", listen_text(at, text),
+                         errno == EAGAIN ? "it does not answer" : strerror(errno));
+}
+
+/* ── messages ── */
+
+int handover_send(int fd, const struct handover_message *m)
+{
+    _Alignas(struct cmsghdr) char control[CMSG_SPACE(sizeof(m->fds))] = {0};
+    struct iovec iov = {.iov_base = (void *)(uintptr_t)m->text, .iov_len = strlen(m->text)};
+    struct msghdr h = {.msg_iov = &iov, .msg_iovlen = 1};
+    if (m->n_fds > 0) {
+        h.msg_control = control;
+        h.msg_controllen = CMSG_SPACE(m->n_fds * sizeof(int));
+        struct cmsghdr *c = CMSG_FIRSTHDR(&h);
+        c->cmsg_level = SOL_SOCKET;
+        c->cmsg_type = SCM_RIGHTS;
+        c->cmsg_len = CMSG_LEN(m->n_fds * sizeof(int));
+        memcpy(CMSG_DATA(c), m->fds, m->n_fds * sizeof(int));
+    }
+    return sendmsg(fd, &h, MSG_NOSIGNAL) >= 0 ? 0 : ERR_IO;
+}
+
+int handover_say(int fd, const char *text)
+{
+    return send(fd, text, strlen(text), MSG_NOSIGNAL) >= 0 ? 0 : ERR_IO;
+}
+
+int handover_receive(int fd, struct handover_message *m)
+{
+    _Alignas(struct cmsghdr) char control[CMSG_SPACE(sizeof(m->fds))];
+    struct iovec iov = {.iov_base = m->text, .iov_len = sizeof(m->text) - 1};
+    struct msghdr h = {.msg_iov = &iov, .msg_iovlen = 1, .msg_control = control, .msg_controllen = sizeof(control)};
+    ssize_t n = recvmsg(fd, &h, MSG_CMSG_CLOEXEC);
+    m->n_fds = 0;
+    if (n <= 0)
+        return n < 0 && (errno == EAGAIN || errno == EINTR) ? ERR_MORE : ERR_IO;
+    m->text[n] = '\0';
+    struct cmsghdr *c = CMSG_FIRSTHDR(&h);
+    if (c != NULL && c->cmsg_level == SOL_SOCKET && c->cmsg_type == SCM_RIGHTS) {
+        m->n_fds = (c->cmsg_len - CMSG_LEN(0)) / sizeof(int);
+        memcpy(m->fds, CMSG_DATA(c), m->n_fds * sizeof(int));
+    }
+    return 0;
+}

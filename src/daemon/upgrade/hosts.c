@@ -1,0 +1,62 @@
+/* What the names of hosts stand for, for the process that goes on with the registry: until it has looked them up
+ * itself, instances that are registered by such a name would be missing. A line of text for each address, in memory
+ * that both processes can read.
+ *
+ * What can go wrong: no such memory, or a line that cannot be read: then names are not known until they are looked up,
+ * as after a restart. */
+#include "config.h" /* _GNU_SOURCE */
+
+#include <arpa/inet.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/mman.h>
+#include <unistd.h>
+
+#include "daemon/server.h"
+
+FILE *server_hosts_write(const struct server *s)
+{
+    char text[ONE_ADDRESS_TEXT_MAX];
+    int fd = memfd_create("hosts", MFD_CLOEXEC);
+    FILE *f = fd >= 0 ? fdopen(fd, "w") : NULL;
+    if (f == NULL)
+        return NULL;
+    for (const struct host *h = hosts_each(s->hosts, NULL); h != NULL; h = hosts_each(s->hosts, h))
+        for (unsigned i = 0; host_addresses_text(hosts_known(h), i, text) != NULL; i++)
+            fprintf(f, "%s %s\n", hosts_name(h), text);
+    (void)fflush(f);
+    return f;
+}
+
+/* Before the first question, as all else that is answered. */
+static void publish(struct server *s)
+{
+    struct event ev;
+    do {
+        core_turn(s->core, turn_time(s->turn));
+    } while (residents_next(s->residents, &ev) && core_next_ms(s->core) == 0);
+}
+
+void server_hosts_take(struct server *s, int fd)
+{
+    char name[HOST_NAME_LEN_MAX + 1], last[HOST_NAME_LEN_MAX + 1] = "", text[ONE_ADDRESS_TEXT_MAX];
+    struct host_addresses all = {.n_v4 = 0};
+    uint8_t address[16];
+    FILE *f = fd >= 0 ? fdopen(fd, "r") : NULL;
+    if (f == NULL)
+        return;
+    rewind(f);
+    while (fscanf(f, "%253s %45s", name, text) == 2) {
+        bool is_v6 = strchr(text, ':') != NULL;
+        if (strcmp(name, last) != 0) {
+            hosts_learn(s->hosts, last, &all, turn_time(s->turn)->mono_ms);
+            memset(&all, 0, sizeof(all));
+            strcpy(last, name);
+        }
+        if (inet_pton(is_v6 ? AF_INET6 : AF_INET, text, address) == 1)
+            host_addresses_add(&all, is_v6, address);
+    }
+    hosts_learn(s->hosts, last, &all, turn_time(s->turn)->mono_ms);
+    fclose(f);
+    publish(s);
+}

@@ -1,0 +1,54 @@
+/* What is left of each lease, for the process that goes on with them: a store has no deadlines. Lines of text in memory
+ * that both processes can read.
+ *
+ * What can go wrong: no such memory, or a line that cannot be read: then the leases in question begin anew, as after a
+ * restart. */
+#include "config.h" /* _GNU_SOURCE */
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/mman.h>
+#include <unistd.h>
+
+#include "daemon/server.h"
+
+FILE *server_leases_write(const struct server *s)
+{
+    int fd = memfd_create("leases", MFD_CLOEXEC);
+    FILE *f = fd >= 0 ? fdopen(fd, "w") : NULL;
+    if (f == NULL)
+        return NULL;
+    bool is_shared = s->store_vtable->is_shared; /* the nodes of a cluster know them */
+    for (struct service *v = is_shared ? NULL : registry_each(s->registry, NULL); v != NULL;
+         v = registry_each(s->registry, v)) {
+        for (struct list *at = v->ordered.next; at != &v->ordered; at = at->next) {
+            struct instance *i = CONTAINER_OF(at, struct instance, link);
+            uint64_t left_ms = registry_left_ms(s->registry, i, turn_time(s->turn)->now_ms);
+            if (left_ms != UINT64_MAX)
+                fprintf(f, "%" PRIu64 " %s %s\n", left_ms, v->name, i->desc->id);
+        }
+    }
+    (void)fflush(f);
+    return f;
+}
+
+void server_leases_take(struct server *s, int fd)
+{
+    const struct core_time *t = turn_time(s->turn);
+    char service[SERVICE_NAME_MAX + 1], id[INSTANCE_ID_MAX + 1];
+    uint64_t left_ms;
+    struct effects x;
+    FILE *f = fdopen(fd, "r");
+    if (f == NULL) {
+        close(fd);
+        return;
+    }
+    rewind(f);
+    effects_init(&x);
+    while (fscanf(f, "%" SCNu64 " %62s %63s", &left_ms, service, id) == 3 &&
+           registry_shorten(s->registry, service, id, left_ms, t->now_ms, &x) == 0)
+        core_effects(s->core, &x, t);
+    effects_fini(&x);
+    fclose(f);
+}

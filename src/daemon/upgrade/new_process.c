@@ -1,0 +1,159 @@
+/* A start that takes over from a running server: a few questions, each of which waits for its answer. Whatever fails
+ * ends this process, and by that tells the other one to go on.
+ *
+ * What can go wrong there: no server, one that refuses (its reason is told), one of a version that talks otherwise, one
+ * that hangs (daemon/upgrade/handover.c has a time), one with another store, whose registrations would be missing here. Once the
+ * registry is here the other one never says no: if it is silent then it has died, and this one goes on. */
+#include "config.h" /* _GNU_SOURCE */
+
+#include "daemon/upgrade/new_process.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "base/log.h"
+#include "daemon/server.h"
+#include "daemon/upgrade/handover.h"
+#include "sys/privileges.h"
+#include "sys/sd_notify.h"
+
+static int hear(struct predecessor *p, struct handover_message *m, struct err *e)
+{
+    int rc = handover_receive(p->fd, m);
+    if (rc != 0)
+        return err_set(e, rc, "the running server %s", rc == ERR_MORE ? "does not answer" : "has ended meanwhile");
+    return strncmp(m->text, "no ", 3) == 0 ? err_set(e, ERR_UNAVAILABLE, "%s", m->text + 3) : 0;
+}
+
+/* "rollcalld FORMAT VERSION" */
+static int check_format(const char *text, struct err *e)
+{
+    int format = 0, at = 0;
+    if (sscanf(text, "rollcalld %d %n", &format, &at) != 1 || at == 0)
+        return err_set(e, ERR_FORMAT, "what answers there is no rollcalld");
+    return format == HANDOVER_FORMAT
+               ? 0
+               : err_set(e, ERR_FORMAT,
+                         "the running server is rollcalld %s, which cannot hand over to " PACKAGE_VERSION
+                         "; restart it",
+                         text + at);
+}
+
+/* Owns the descriptors. */
+static int take_sockets(const struct handover_message *m, const char *owners, struct given *given)
+{
+    int rc = strlen(owners) == m->n_fds ? 0 : ERR_FORMAT;
+    for (size_t i = 0; i < m->n_fds; i++)
+        if (rc == 0)
+            rc = given_add(given, m->fds[i], owners[i] == 'l' ? SOCKET_IS_LENT : SOCKET_IS_INHERITED);
+        else
+            close(m->fds[i]);
+    return rc;
+}
+
+/* Finds it and takes its sockets. */
+static int find(struct predecessor *p, const struct config *c, struct given *given, struct err *e)
+{
+    struct handover_message m;
+    if (c->dns.n_listen == 0) {
+        return err_set(e, ERR_BADARG,
+                       "--replace needs an address in [dns] listen, by which the running server is found");
+    }
+    int rc = handover_connect(&c->dns.listen[0], privileges_user(c->server.user), &p->fd, e);
+    if (rc == 0 && (rc = hear(p, &m, e)) == 0)
+        rc = check_format(m.text, e);
+    while (rc == 0 && (rc = hear(p, &m, e)) == 0) {
+        if (strncmp(m.text, "store ", 6) == 0) {
+            snprintf(p->store, sizeof(p->store), "%.*s", (int)sizeof(p->store) - 1, m.text + 6);
+            return 0;
+        }
+        if (strncmp(m.text, "supervisor ", 11) == 0) {
+            supervisor_set_name(m.text + 11);
+            continue;
+        }
+        rc = strncmp(m.text, "sockets ", 8) == 0 ? take_sockets(&m, m.text + 8, given) : ERR_FORMAT;
+        if (rc != 0)
+            err_set(e, rc, "cannot take the sockets of the running server: %s", err_meaning(rc));
+    }
+    return rc;
+}
+
+int predecessor_take_registry(struct server *s, struct err *e)
+{
+    struct predecessor *p = &s->predecessor;
+    struct handover_message m;
+    char store[sizeof(p->store)];
+    int at = 0;
+    snprintf(store, sizeof(store), "%s %s", s->store_vtable->name,
+             s->store_vtable->is_durable && s->store_path != NULL ? s->store_path : "");
+    if (strcmp(store, p->store) != 0) {
+        return err_set(e, ERR_BADARG, "[store] is not that of the running server (%s), which must be stopped for this",
+                       p->store);
+    }
+    int rc = handover_say(p->fd, "give");
+    rc = rc == 0 ? hear(p, &m, e) : err_set(e, rc, "the running server has ended meanwhile");
+    if (rc != 0)
+        return rc;
+    if (sscanf(m.text, "given %" SCNu64 " %" SCNu64 " %n", &p->registry_id, &p->revision, &at) != 2 || at == 0)
+        return err_set(e, ERR_FORMAT, "cannot understand the running server: %s", m.text);
+    bool has_memory = m.n_fds == 2;
+    p->hosts = has_memory ? m.fds[0] : -1;
+    p->leases = has_memory ? m.fds[1] : -1;
+    snprintf(p->saved, sizeof(p->saved), "%.*s", (int)sizeof(p->saved) - 1, m.text + at);
+    return 0;
+}
+
+/* This server answers DNS. Returns when the other one does not any more. */
+static void relieve(struct predecessor *p)
+{
+    struct handover_message m;
+    int rc = handover_say(p->fd, "serving");
+    do {
+        rc = rc == 0 || rc == ERR_MORE ? handover_receive(p->fd, &m) : rc;
+    } while (rc == ERR_MORE); /* while it lives both answer DNS, but only one may take requests */
+    if (rc != 0) {
+        log_event(LOG_LEVEL_WARN, "predecessor_died", "why",
+                  "the replaced server has ended without a word; this one goes on", NULL);
+    }
+    close(p->fd);
+    p->fd = -1;
+}
+
+/* ── the start of a server ── */
+
+int server_open_sockets(struct server *s, bool replaces, struct err *e)
+{
+    struct given given = {.n = 0};
+    int rc = given_by_manager(&given);
+    if (rc == 0 && replaces)
+        rc = find(&s->predecessor, s->inputs->config, &given, e);
+    if (rc == 0)
+        rc = sockets_open(s->inputs->config, s->n_workers, &given, &s->sockets, e);
+    given_close(&given);
+    return rc;
+}
+
+void server_pause(struct server *s, bool is_paused)
+{
+    turn_hold(s->turn, is_paused);
+    control_pause(s->control, is_paused);
+    if (s->httpd != NULL)
+        httpd_pause(s->httpd, is_paused);
+}
+
+int server_take_over(struct server *s, struct err *e)
+{
+    if (s->predecessor.fd >= 0) {
+        server_hosts_take(s, s->predecessor.hosts);
+        int rc = server_start_workers(s, e);
+        if (rc != 0)
+            return rc;
+        relieve(&s->predecessor);
+        sockets_own(&s->sockets);
+        server_pause(s, false);
+    }
+    successor_await(s);
+    return 0;
+}

@@ -1,0 +1,406 @@
+/* The happy path is the picture in the header. All that can be asked for at the end of a turn is looked at there
+ * (successor_turn), because only then it is known that nothing is half done.
+ *
+ * What can go wrong:
+ * - The successor ends before it serves, for whatever reason: the store is opened again, and gets back what the other
+ * may have changed there; requests go on, and leases have lost no time, because their clock stood still.
+ * - It hangs: TAKE_MS after it came it is killed, and that is an end like any other. To leave it alone would not do: it
+ * has the store, and might wake up.
+ * - The store cannot be had again: this server ends, and whoever started it starts it anew.
+ * - Somebody does not take what is sent to him: END_MS later he is left alone. */
+#include "config.h" /* _GNU_SOURCE */
+
+#include "daemon/upgrade/old_process.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <inttypes.h>
+#include <signal.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <time.h>
+#include <unistd.h>
+
+#include "base/log.h"
+#include "daemon/server.h"
+#include "daemon/upgrade/handover.h"
+#include "sys/sd_notify.h"
+
+#define TAKE_MS      60000 /* for a million instances on a slow disk */
+#define END_MS       5000
+#define REOPEN_TRIES 200 /* of REOPEN_MS: a process that was killed may hold the file for a moment */
+#define REOPEN_MS    10
+
+bool successor_has_registry(const struct server *s)
+{
+    return s->successor.stage >= SUCCESSOR_READS;
+}
+
+static void part(struct server *s)
+{
+    struct successor *x = &s->successor;
+    ev_io_stop(s->loop, &x->on_message);
+    if (x->fd >= 0)
+        close(x->fd);
+    x->fd = -1;
+    server_store_discard(&x->saved);
+}
+
+/* It is not to be. */
+static void refuse(struct server *s, const char *why)
+{
+    char text[ERR_TEXT_MAX + 4];
+    snprintf(text, sizeof(text), "no %s", why);
+    log_event(LOG_LEVEL_WARN, "not_replaced", "pid", LOG_NUM(s->successor.pid), "why", why, NULL);
+    handover_say(s->successor.fd, text); /* it sees the end in any case */
+    part(s);
+    s->successor.stage = SUCCESSOR_NONE;
+    ev_io_start(s->loop, &s->successor.on_connect);
+}
+
+/* ── sockets ── */
+
+/* "sockets OWNERS": a letter for each descriptor. */
+static int flush_sockets(struct server *s, struct handover_message *m)
+{
+    int rc = m->n_fds > 0 ? handover_send(s->successor.fd, m) : 0;
+    m->n_fds = 0;
+    snprintf(m->text, sizeof(m->text), "sockets ");
+    return rc;
+}
+
+struct sending {
+    struct server *server;
+    struct handover_message message;
+};
+
+static int send_socket(void *arg, int fd, enum socket_owner owner)
+{
+    struct sending *to = arg;
+    struct handover_message *m = &to->message;
+    m->fds[m->n_fds++] = fd;
+    strcat(m->text, owner == SOCKET_IS_LENT ? "l" : "o");
+    return m->n_fds == HANDOVER_FDS_MAX ? flush_sockets(to->server, m) : 0;
+}
+
+static int greet(struct server *s)
+{
+    struct sending to = {.server = s};
+    const char *supervisor = supervisor_name();
+    snprintf(to.message.text, sizeof(to.message.text), "rollcalld %d " PACKAGE_VERSION, HANDOVER_FORMAT);
+    int rc = handover_say(s->successor.fd, to.message.text);
+    if (rc == 0 && supervisor != NULL) {
+        snprintf(to.message.text, sizeof(to.message.text), "supervisor %s", supervisor);
+        rc = handover_say(s->successor.fd, to.message.text);
+    }
+    if (rc == 0)
+        rc = flush_sockets(s, &to.message);
+    if (rc == 0)
+        rc = sockets_each(&s->sockets, send_socket, &to);
+    if (rc == 0)
+        rc = flush_sockets(s, &to.message);
+    snprintf(to.message.text, sizeof(to.message.text), "store %s %s", s->store_vtable->name,
+             s->store_vtable->is_durable && s->store_path != NULL ? s->store_path : "");
+    return rc == 0 ? handover_say(s->successor.fd, to.message.text) : rc;
+}
+
+/* ── who may ── */
+
+static size_t read_groups(const char *path, char *out, size_t cap)
+{
+    int fd = open(path, O_RDONLY | O_CLOEXEC);
+    ssize_t n = fd >= 0 ? read(fd, out, cap) : 0;
+    if (fd >= 0)
+        close(fd);
+    return n > 0 ? (size_t)n : 0;
+}
+
+/* Would the service manager take it for the service's process? It ends what is left of a service whose process ends. */
+static bool is_of_service(pid_t pid)
+{
+    char path[64], ours[4096], theirs[4096];
+    snprintf(path, sizeof(path), "/proc/%d/cgroup", (int)pid);
+    size_t n = read_groups("/proc/self/cgroup", ours, sizeof(ours));
+    return read_groups(path, theirs, sizeof(theirs)) == n && memcmp(ours, theirs, n) == 0;
+}
+
+/* NULL: nothing. */
+static const char *obstacle(pid_t pid)
+{
+    if (getpid() == 1 || pid == 0)
+        return "the server is the first process of a container, which would end with it; replace the container";
+    if (supervisor_name() != NULL && !is_of_service(pid))
+        return "the server is a service of systemd's; use `systemctl reload rollcalld`, which takes a new program, too";
+    return NULL;
+}
+
+/* ── the registry ── */
+
+static bool is_settled(const struct server *s)
+{
+    return core_is_settled(s->core) && registry_next_ms(s->registry) > turn_time(s->turn)->now_ms &&
+           (s->httpd == NULL || httpd_is_settled(s->httpd));
+}
+
+/* Another store for the core; `vtable` NULL: the one that the server had. */
+static int change_store(struct server *s, const struct store_vtable *vtable, struct err *e)
+{
+    struct store *store;
+    const struct store_vtable *next = vtable != NULL ? vtable : s->successor.store;
+    int rc = next->open(s->store_path, turn_wake, s->turn, &store, e);
+    if (rc == 0) {
+        rc = server_store_carry(s->store, store, e);
+        if (rc != 0)
+            next->close(store);
+    }
+    if (rc == 0) {
+        s->store_vtable->close(s->store);
+        s->successor.store = vtable != NULL ? s->store_vtable : NULL;
+        s->store_vtable = next;
+        s->store = store;
+        core_set_store(s->core, next, store);
+    }
+    return rc;
+}
+
+/* A store with a file lets go of it; one without is written into a file; a shared one needs neither. */
+static int release_registry(struct server *s, struct err *e)
+{
+    notifying_flush(s);
+    if (s->store_vtable->is_shared)
+        return 0;
+    return s->store_vtable->is_durable ? change_store(s, &store_memory, e)
+                                       : server_store_save(s, &s->successor.saved, e);
+}
+
+static void give(struct server *s)
+{
+    struct err e;
+    struct handover_message m = {.n_fds = 0};
+    if (release_registry(s, &e) != 0) {
+        server_pause(s, false);
+        refuse(s, e.text);
+        return;
+    }
+    s->successor.stage = SUCCESSOR_READS;
+    FILE *const memory[] = {server_hosts_write(s), server_leases_write(s)};
+    const size_t n = sizeof(memory) / sizeof(memory[0]);
+    for (size_t i = 0; i < n && memory[0] != NULL && memory[1] != NULL; i++)
+        m.fds[m.n_fds++] = fileno(memory[i]);
+    snprintf(m.text, sizeof(m.text), "given %" PRIu64 " %" PRIu64 " %s", s->registry_id, registry_revision(s->registry),
+             s->successor.saved != NULL ? s->successor.saved : "");
+    (void)!handover_send(s->successor.fd, &m); /* if it has gone, the loop tells */
+    for (size_t i = 0; i < n; i++)
+        if (memory[i] != NULL)
+            fclose(memory[i]);
+}
+
+static void take_back(struct server *s)
+{
+    struct err e;
+    const struct timespec moment = {.tv_nsec = REOPEN_MS * 1000000L};
+    int rc = s->successor.store != NULL ? ERR_UNAVAILABLE : 0;
+    for (int i = 0; i < REOPEN_TRIES && rc == ERR_UNAVAILABLE; i++) {
+        rc = change_store(s, NULL, &e);
+        if (rc == ERR_UNAVAILABLE)
+            (void)nanosleep(&moment, NULL);
+        else if (rc == 0)
+            server_store_mend(s);
+    }
+    s->successor.stage = SUCCESSOR_NONE;
+    if (s->node != NULL)
+        cluster_retake(node_cluster(s->node), turn_time(s->turn)->wall_us);
+    if (rc != 0) {
+        log_event(LOG_LEVEL_ERROR, "store_lost", "why", e.text, NULL);
+        s->end = SERVER_HAS_FAILED;
+        ev_break(s->loop, EVBREAK_ALL);
+        return;
+    }
+    server_pause(s, false);
+    ev_io_start(s->loop, &s->successor.on_connect);
+}
+
+/* ── the end ── */
+
+static void step_down(struct server *s)
+{
+    char state[32];
+    struct successor *x = &s->successor;
+    x->stage = SUCCESSOR_SERVES;
+    x->end_ms = turn_time(s->turn)->mono_ms + END_MS;
+    snprintf(state, sizeof(state), "MAINPID=%d", (int)x->pid);
+    supervisor_tell(state);
+    sockets_leave(&s->sockets);
+    close(x->on_connect.fd); /* its name is the successor's */
+    x->on_connect.fd = -1;
+    for (unsigned i = 0; i < s->n_workers; i++)
+        worker_finish(s->workers[i]);
+}
+
+/* The stage that all workers have reached. */
+static enum worker_stage workers_stage(const struct server *s)
+{
+    enum worker_stage least = WORKER_IS_DONE;
+    for (unsigned i = 0; i < s->n_workers; i++) {
+        enum worker_stage one = worker_stage(s->workers[i]);
+        least = one < least ? one : least;
+    }
+    return least;
+}
+
+static bool has_connections(const struct server *s)
+{
+    struct control_counts protocol;
+    struct httpd_counts http = {.open = 0};
+    control_counts(s->control, &protocol);
+    if (s->httpd != NULL)
+        httpd_counts(s->httpd, &http);
+    return protocol.open + http.open > 0;
+}
+
+static void on_abdicated(void *arg, int code, const char *why, const struct etcd_txn_result *result)
+{
+    ((struct server *)arg)->is_leaving = false; /* if etcd has not heard it the session ends by itself */
+}
+
+static void see_off(struct server *s)
+{
+    struct successor *x = &s->successor;
+    if (!x->is_over && workers_stage(s) >= WORKER_FINISHES) {
+        x->is_over = true;
+        handover_say(x->fd, "over");
+        s->is_leaving = s->node != NULL && cluster_abdicate(node_cluster(s->node), on_abdicated, s);
+        control_finish(s->control);
+        if (s->httpd != NULL)
+            httpd_finish(s->httpd);
+        return;
+    }
+    bool is_done = x->is_over && workers_stage(s) == WORKER_IS_DONE && !has_connections(s) && !s->is_leaving;
+    if (is_done || turn_time(s->turn)->mono_ms >= x->end_ms) {
+        s->end = SERVER_IS_REPLACED;
+        ev_break(s->loop, EVBREAK_ALL);
+    }
+}
+
+/* ── events ── */
+
+static void on_gone(struct server *s)
+{
+    struct successor *x = &s->successor;
+    part(s);
+    if (x->stage == SUCCESSOR_SERVES)
+        return; /* there is no way back */
+    log_event(LOG_LEVEL_WARN, "not_replaced", "pid", LOG_NUM(x->pid), "why",
+              "the new process has ended before it could serve", NULL);
+    if (x->stage == SUCCESSOR_READS) {
+        x->stage = SUCCESSOR_FAILED;
+        return;
+    }
+    if (x->stage == SUCCESSOR_WAITS)
+        server_pause(s, false);
+    x->stage = SUCCESSOR_NONE;
+    ev_io_start(s->loop, &x->on_connect);
+}
+
+static void on_message(struct ev_loop *loop, struct ev_io *io, int events)
+{
+    struct server *s = io->data;
+    struct handover_message m;
+    int rc = handover_receive(io->fd, &m);
+    if (rc == ERR_MORE)
+        return;
+    if (rc != 0) {
+        on_gone(s);
+    } else if (s->successor.stage == SUCCESSOR_STARTS && strcmp(m.text, "give") == 0) {
+        server_pause(s, true);
+        s->successor.stage = SUCCESSOR_WAITS;
+    } else if (s->successor.stage == SUCCESSOR_READS && strcmp(m.text, "serving") == 0) {
+        step_down(s);
+    }
+}
+
+static void on_connect(struct ev_loop *loop, struct ev_io *io, int events)
+{
+    struct server *s = io->data;
+    struct successor *x = &s->successor;
+    x->fd = handover_accept(io->fd, &x->pid);
+    if (x->fd < 0)
+        return;
+    ev_io_stop(loop, io); /* one at a time */
+    const char *why = obstacle(x->pid);
+    if (why != NULL) {
+        refuse(s, why);
+        return;
+    }
+    log_event(LOG_LEVEL_INFO, "being_replaced", "pid", LOG_NUM(x->pid), NULL);
+    x->stage = SUCCESSOR_STARTS;
+    x->end_ms = turn_time(s->turn)->mono_ms + TAKE_MS;
+    ev_io_set(&x->on_message, x->fd, EV_READ);
+    ev_io_start(loop, &x->on_message);
+    if (greet(s) != 0)
+        refuse(s, "the sockets could not be sent");
+}
+
+/* The loop hears of its end. */
+static void end_late(struct successor *x, uint64_t now_ms)
+{
+    bool is_awaited = x->stage >= SUCCESSOR_STARTS && x->stage <= SUCCESSOR_READS;
+    if (is_awaited && now_ms >= x->end_ms) {
+        log_event(LOG_LEVEL_WARN, "successor_hangs", "pid", LOG_NUM(x->pid), "why",
+                  "it does not serve in time, and is killed", NULL);
+        x->end_ms = now_ms + TAKE_MS;
+        (void)kill(x->pid, SIGKILL);
+    }
+}
+
+void successor_turn(struct server *s)
+{
+    end_late(&s->successor, turn_time(s->turn)->mono_ms);
+    switch (s->successor.stage) {
+    case SUCCESSOR_WAITS:
+        if (is_settled(s))
+            give(s);
+        break;
+    case SUCCESSOR_FAILED:
+        if (s->node != NULL || core_is_settled(s->core))
+            take_back(s);
+        break;
+    case SUCCESSOR_SERVES:
+        see_off(s);
+        break;
+    case SUCCESSOR_NONE:
+    case SUCCESSOR_STARTS:
+    case SUCCESSOR_READS:
+        break;
+    }
+}
+
+void successor_await(struct server *s)
+{
+    struct successor *x = &s->successor;
+    int fd = s->sockets.n_dns > 0 ? handover_listen(&s->sockets.dns[0]) : -1;
+    x->fd = -1;
+    ev_io_init(&x->on_message, on_message, -1, EV_READ);
+    ev_io_init(&x->on_connect, on_connect, fd, EV_READ);
+    x->on_message.data = x->on_connect.data = s;
+    if (fd >= 0) {
+        ev_io_start(s->loop, &x->on_connect);
+    } else {
+        log_event(LOG_LEVEL_WARN, "not_replaceable", "why",
+                  s->sockets.n_dns > 0 ? strerror(errno) : "it listens to no DNS", NULL);
+    }
+}
+
+void successor_stop(struct server *s)
+{
+    struct successor *x = &s->successor;
+    if (x->on_connect.data == NULL)
+        return;
+    ev_io_stop(s->loop, &x->on_connect);
+    if (x->on_connect.fd >= 0)
+        close(x->on_connect.fd);
+    if (x->stage == SUCCESSOR_READS && s->end == SERVER_IS_TOLD)
+        (void)kill(x->pid, SIGTERM); /* it has all that it needs, and would go on: the service is to end */
+    part(s);
+}

@@ -1,0 +1,142 @@
+/* A server cookie is version, time, and a keyed hash over these, the client's part and its address (RFC 9018 section
+ * 4):
+ *
+ *     │ client's part, 8 │ 1 │ 0 0 0 │ time, 4 │ hash, 8 │
+ *     └─────────── hashed, with the address ───┘
+ *
+ * So nothing is kept of a client. What can be wrong with a cookie makes it no cookie, never an error. */
+#include "dns/cookie.h"
+
+#include <ctype.h>
+#include <string.h>
+
+#include "dns/proto.h"
+#include "dns/wire.h"
+
+#define VERSION    1
+#define HASHED_LEN 16   /* of the cookie */
+#define AGE_MAX_S  3600 /* section 4.3 */
+#define AHEAD_S    300  /* clocks of servers that share a secret may differ */
+
+/* ── SipHash-2-4 (Aumasson and Bernstein, 2012) ── */
+
+struct sip {
+    uint64_t v0, v1, v2, v3;
+};
+
+static inline uint64_t rotate(uint64_t x, unsigned bits)
+{
+    return x << bits | x >> (64 - bits);
+}
+
+static inline void sip_round(struct sip *s)
+{
+    s->v0 += s->v1;
+    s->v2 += s->v3;
+    s->v1 = rotate(s->v1, 13) ^ s->v0;
+    s->v3 = rotate(s->v3, 16) ^ s->v2;
+    s->v0 = rotate(s->v0, 32);
+    s->v2 += s->v1;
+    s->v0 += s->v3;
+    s->v1 = rotate(s->v1, 17) ^ s->v2;
+    s->v3 = rotate(s->v3, 21) ^ s->v0;
+    s->v2 = rotate(s->v2, 32);
+}
+
+static inline uint64_t little_endian(const uint8_t *p)
+{
+    return (uint64_t)p[0] | (uint64_t)p[1] << 8 | (uint64_t)p[2] << 16 | (uint64_t)p[3] << 24 | (uint64_t)p[4] << 32 |
+           (uint64_t)p[5] << 40 | (uint64_t)p[6] << 48 | (uint64_t)p[7] << 56;
+}
+
+static inline void sip_word(struct sip *s, uint64_t word)
+{
+    s->v3 ^= word;
+    sip_round(s);
+    sip_round(s);
+    s->v0 ^= word;
+}
+
+/* ── cookies ── */
+
+/* Of the cookie up to the hash, and the address; the last word has what is left over, and the length of it all. */
+static uint64_t cookie_hash(const struct cookie_client *c, size_t secret, const uint8_t cookie[HASHED_LEN])
+{
+    const uint8_t *key = c->cookies->secrets.bytes[secret];
+    uint64_t k0 = little_endian(key), k1 = little_endian(key + 8), last = (uint64_t)(HASHED_LEN + c->len) << 56;
+    struct sip s = {k0 ^ UINT64_C(0x736f6d6570736575), k1 ^ UINT64_C(0x646f72616e646f6d),
+                    k0 ^ UINT64_C(0x6c7967656e657261), k1 ^ UINT64_C(0x7465646279746573)};
+    sip_word(&s, little_endian(cookie));
+    sip_word(&s, little_endian(cookie + 8));
+    if (c->len == 4) {
+        uint8_t word[8] = {c->address[0], c->address[1], c->address[2], c->address[3]};
+        last |= little_endian(word);
+    } else {
+        sip_word(&s, little_endian(c->address));
+        sip_word(&s, little_endian(c->address + 8));
+    }
+    sip_word(&s, last);
+    s.v2 ^= 0xff;
+    for (int i = 0; i < 4; i++)
+        sip_round(&s);
+    return s.v0 ^ s.v1 ^ s.v2 ^ s.v3;
+}
+
+void cookie_write_option(const struct cookie_client *c, const uint8_t client_part[COOKIE_CLIENT_LEN],
+                         uint8_t out[COOKIE_OPTION_LEN])
+{
+    uint8_t *cookie = out + 4;
+    wire_put16(out, DNS_OPTION_COOKIE);
+    wire_put16(out + 2, COOKIE_LEN);
+    memcpy(cookie, client_part, COOKIE_CLIENT_LEN);
+    wire_put32(cookie + 8, (uint32_t)VERSION << 24);
+    wire_put32(cookie + 12, c->cookies->now_s);
+    uint64_t hash = cookie_hash(c, 0, cookie);
+    wire_put32(cookie + HASHED_LEN, __builtin_bswap32((uint32_t)hash));
+    wire_put32(cookie + HASHED_LEN + 4, __builtin_bswap32((uint32_t)(hash >> 32)));
+}
+
+bool cookie_is_valid(const struct cookie_client *c, const uint8_t cookie[COOKIE_LEN])
+{
+    int32_t age_s = (int32_t)(c->cookies->now_s - wire_get32(cookie + 12)); /* RFC 1982: times go round */
+    if (cookie[8] != VERSION || age_s > AGE_MAX_S || age_s < -AHEAD_S)
+        return false;
+    for (size_t i = 0; i < c->cookies->secrets.n; i++)
+        if (cookie_hash(c, i, cookie) == little_endian(cookie + HASHED_LEN))
+            return true;
+    return false;
+}
+
+/* ── the file of secrets ── */
+
+static int digit(char c)
+{
+    return isdigit((unsigned char)c) ? c - '0' : isxdigit((unsigned char)c) ? tolower((unsigned char)c) - 'a' + 10 : -1;
+}
+
+/* The text behind the secret; NULL: there is none at its beginning. */
+static const char *read_secret(const char *text, uint8_t out[COOKIE_SECRET_LEN])
+{
+    for (size_t i = 0; i < COOKIE_SECRET_LEN; i++, text += 2) {
+        int high = digit(text[0]), low = high >= 0 ? digit(text[1]) : -1;
+        if (low < 0)
+            return NULL;
+        out[i] = (uint8_t)(high << 4 | low);
+    }
+    return text;
+}
+
+int cookie_secrets_parse(const char *text, struct cookie_secrets *out, struct err *e)
+{
+    out->n = 0;
+    text += strspn(text, " \t\r\n");
+    while (out->n < COOKIE_SECRETS_MAX && text != NULL && *text != '\0') {
+        text = read_secret(text, out->bytes[out->n++]);
+        size_t space = text != NULL ? strspn(text, " \t\r\n") : 0;
+        text = text != NULL && (space > 0 || *text == '\0') ? text + space : NULL;
+    }
+    if (out->n == 0 || text == NULL || *text != '\0')
+        return err_set(e, ERR_BADARG,
+                       "one or two lines of 32 hexadecimal digits are needed, as openssl rand -hex 16 writes them");
+    return 0;
+}

@@ -1,0 +1,269 @@
+/* The functions of etcd/etcd.h: each is a message, a row that says how it may be treated, and a way to tell its end.
+ *
+ * A watch is a stream of its own, with one watch on it. What can go wrong with one, beside its member:
+ *   - `from` is compacted: etcd says so on the stream and then is silent for ever.
+ *   - Etcd 3.4 may tell events again (after a member has caught up by a snapshot): what is not newer than the last one
+ * is left out. */
+#include "etcd/io/client_private.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/must.h"
+
+#define WATCH_MS 5000 /* until etcd says that there is a watch */
+
+struct etcd_watcher {
+    struct etcd_rpc *rpc;
+    struct etcd_watch_handler handler;
+    int64_t next; /* the first revision that is news */
+};
+
+static void begin(const struct etcd_caller *k, int code, struct etcd_bytes message, const struct etcd_rpc_options *o)
+{
+    if (code == 0 && etcd_rpc_start(k, message, o) == NULL)
+        code = ERR_NOMEM;
+    if (code != 0)
+        etcd_rpc_refuse(k, code);
+}
+
+static struct etcd_client *client_of(struct etcd *e)
+{
+    return (struct etcd_client *)e;
+}
+
+#define MALFORMED "an answer that cannot be read"
+
+/* An answer that cannot be read says nothing about what was done. */
+static int decoded(int code, const char **why)
+{
+    if (code == 0)
+        return 0;
+    *why = MALFORMED;
+    return ERR_UNAVAILABLE;
+}
+
+/* ── reading and writing ── */
+
+static void finish_range(const struct etcd_caller *k, int code, const char *why, struct etcd_bytes answer)
+{
+    struct etcd_range_result r;
+    if (code == 0)
+        code = decoded(etcd_decode_range(&k->client->in, answer, &r), &why);
+    ((etcd_range_done *)k->done)(k->arg, code, why, code == 0 ? &r : NULL);
+}
+
+static void finish_txn(const struct etcd_caller *k, int code, const char *why, struct etcd_bytes answer)
+{
+    struct etcd_txn_result r;
+    if (code == 0)
+        code = decoded(etcd_decode_txn(&k->client->in, answer, &r), &why);
+    ((etcd_txn_done *)k->done)(k->arg, code, why, code == 0 ? &r : NULL);
+}
+
+static void finish_plain(const struct etcd_caller *k, int code, const char *why, struct etcd_bytes answer)
+{
+    ((etcd_done *)k->done)(k->arg, code, why);
+}
+
+static void call_range(struct etcd *e, const struct etcd_range *r, uint32_t timeout_ms, etcd_range_done *done,
+                       void *arg)
+{
+    static const struct etcd_method method = {
+        .path = "/etcdserverpb.KV/Range", .is_repeatable = true, .needs_leader = true, .finish = finish_range};
+    struct etcd_caller k = {.client = client_of(e), .method = &method, .done = (void (*)(void))done, .arg = arg};
+    struct etcd_bytes message;
+    int code = etcd_encode_range(&k.client->out, r, &message);
+    begin(&k, code, message, &(struct etcd_rpc_options){.timeout_ms = timeout_ms, .is_local = r->is_serializable});
+}
+
+static void call_txn(struct etcd *e, const struct etcd_txn *t, uint32_t timeout_ms, etcd_txn_done *done, void *arg)
+{
+    static const struct etcd_method method = {
+        .path = "/etcdserverpb.KV/Txn", .needs_leader = true, .finish = finish_txn};
+    struct etcd_caller k = {.client = client_of(e), .method = &method, .done = (void (*)(void))done, .arg = arg};
+    struct etcd_bytes message;
+    int code = etcd_encode_txn(&k.client->out, t, &message);
+    begin(&k, code, message, &(struct etcd_rpc_options){.timeout_ms = timeout_ms});
+}
+
+static void call_compact(struct etcd *e, int64_t revision, uint32_t timeout_ms, etcd_done *done, void *arg)
+{
+    static const struct etcd_method method = {
+        .path = "/etcdserverpb.KV/Compact", .needs_leader = true, .finish = finish_plain};
+    struct etcd_caller k = {.client = client_of(e), .method = &method, .done = (void (*)(void))done, .arg = arg};
+    struct etcd_bytes message;
+    int code = etcd_encode_compact(&k.client->out, revision, &message);
+    begin(&k, code, message, &(struct etcd_rpc_options){.timeout_ms = timeout_ms});
+}
+
+/* ── leases ── */
+
+static void finish_lease(const struct etcd_caller *k, int code, const char *why, struct etcd_bytes answer)
+{
+    struct etcd_lease l = {.id = k->lease};
+    if (code == 0)
+        code = decoded(etcd_decode_lease(&k->client->in, answer, &l), &why);
+    ((etcd_lease_done *)k->done)(k->arg, code, why, l.id, code == 0 ? l.ttl_s : 0);
+}
+
+static void call_grant(struct etcd *e, int64_t ttl_s, uint32_t timeout_ms, etcd_lease_done *done, void *arg)
+{
+    /* Made twice it leaves a lease behind that nobody uses, and that ends by itself. */
+    static const struct etcd_method method = {
+        .path = "/etcdserverpb.Lease/LeaseGrant", .is_repeatable = true, .needs_leader = true, .finish = finish_lease};
+    struct etcd_caller k = {.client = client_of(e), .method = &method, .done = (void (*)(void))done, .arg = arg};
+    struct etcd_bytes message;
+    int code = etcd_encode_grant(&k.client->out, ttl_s, &message);
+    begin(&k, code, message, &(struct etcd_rpc_options){.timeout_ms = timeout_ms});
+}
+
+static void call_keepalive(struct etcd *e, int64_t lease, uint32_t timeout_ms, etcd_lease_done *done, void *arg)
+{
+    /* A stream by etcd's definition, of one question and one answer here. */
+    static const struct etcd_method method = {.path = "/etcdserverpb.Lease/LeaseKeepAlive",
+                                              .is_repeatable = true,
+                                              .needs_leader = true,
+                                              .finish = finish_lease};
+    struct etcd_caller k = {
+        .client = client_of(e), .method = &method, .done = (void (*)(void))done, .arg = arg, .lease = lease};
+    struct etcd_bytes message;
+    int code = etcd_encode_lease(&k.client->out, lease, &message);
+    begin(&k, code, message, &(struct etcd_rpc_options){.timeout_ms = timeout_ms});
+}
+
+static void call_revoke(struct etcd *e, int64_t lease, uint32_t timeout_ms, etcd_done *done, void *arg)
+{
+    static const struct etcd_method method = {
+        .path = "/etcdserverpb.Lease/LeaseRevoke", .is_repeatable = true, .needs_leader = true, .finish = finish_plain};
+    struct etcd_caller k = {.client = client_of(e), .method = &method, .done = (void (*)(void))done, .arg = arg};
+    struct etcd_bytes message;
+    int code = etcd_encode_lease(&k.client->out, lease, &message);
+    begin(&k, code, message, &(struct etcd_rpc_options){.timeout_ms = timeout_ms});
+}
+
+/* ── members ── */
+
+/* Whoever is told knows the endpoint, so `why` need not begin with it. */
+static const char *without_endpoint(const char *why, const char *endpoint)
+{
+    size_t len = strlen(endpoint);
+    return strncmp(why, endpoint, len) == 0 && strncmp(why + len, ": ", 2) == 0 ? why + len + 2 : why;
+}
+
+static void finish_status(const struct etcd_caller *k, int code, const char *why, struct etcd_bytes answer)
+{
+    struct etcd_status s = {.endpoint = NULL};
+    if (code == 0)
+        code = decoded(etcd_decode_status(&k->client->in, answer, &s), &why);
+    s.endpoint = k->endpoint;
+    if (s.endpoint != NULL)
+        why = without_endpoint(why, s.endpoint);
+    ((etcd_status_done *)k->done)(k->arg, code, why, s.endpoint != NULL ? &s : NULL);
+}
+
+static void call_status(struct etcd *e, size_t endpoint, uint32_t timeout_ms, etcd_status_done *done, void *arg)
+{
+    static const struct etcd_method method = {.path = "/etcdserverpb.Maintenance/Status", .finish = finish_status};
+    struct etcd_client *c = client_of(e);
+    struct etcd_endpoint *p = endpoint < c->n_endpoints ? &c->endpoints[endpoint] : NULL;
+    struct etcd_caller k = {.client = c, .method = &method, .done = (void (*)(void))done, .arg = arg};
+    if (p != NULL)
+        k.endpoint = p->text;
+    int code = p == NULL ? ERR_BADARG : etcd_endpoint_connect(p);
+    begin(&k, code, (struct etcd_bytes){0}, &(struct etcd_rpc_options){.timeout_ms = timeout_ms, .endpoint = p});
+}
+
+/* ── watches ── */
+
+static void finish_watch(const struct etcd_caller *k, int code, const char *why, struct etcd_bytes answer)
+{
+    struct etcd_watcher *w = k->arg;
+    struct etcd_watch_handler handler = w->handler;
+    free(w);
+    handler.ended(handler.arg, code != 0 ? code : ERR_UNAVAILABLE, code != 0 ? why : "etcd has ended the watch");
+}
+
+static void end_watch(const struct etcd_caller *k, int code, const char *why)
+{
+    struct etcd_watcher *w = k->arg;
+    etcd_rpc_cancel(w->rpc);
+    finish_watch(k, code, why, (struct etcd_bytes){0});
+}
+
+static void cancelled(const struct etcd_caller *k, const struct etcd_news *news)
+{
+    struct etcd_watcher *w = k->arg;
+    char why[ERR_TEXT_MAX];
+    bool is_denied = strstr(news->reason, "permission denied") != NULL || etcd_login_is_refused(GRPC_OK, news->reason);
+    if (is_denied && k->client->user != NULL && etcd_rpc_log_in_again(w->rpc))
+        return;
+    if (news->compacted != 0)
+        snprintf(why, sizeof(why), "revision %lld is compacted, the oldest is %lld", (long long)w->next,
+                 (long long)news->compacted);
+    else
+        snprintf(why, sizeof(why), "%s", news->reason[0] != '\0' ? news->reason : "etcd has ended the watch");
+    end_watch(k, news->compacted != 0 ? ERR_NOTFOUND : is_denied ? ERR_NOAUTH : ERR_UNAVAILABLE, why);
+}
+
+static void watch_news(const struct etcd_caller *k, struct etcd_bytes message)
+{
+    struct etcd_watcher *w = k->arg;
+    struct etcd_news news;
+    if (etcd_decode_news(&k->client->in, message, &news) != 0) {
+        end_watch(k, ERR_UNAVAILABLE, MALFORMED);
+        return;
+    }
+    if (news.is_cancelled) {
+        cancelled(k, &news);
+        return;
+    }
+    etcd_rpc_settle(w->rpc);
+    while (news.n > 0 && news.events[0].kv.mod_revision < w->next) {
+        news.events++;
+        news.n--;
+    }
+    if (news.n == 0)
+        return;
+    w->next = news.events[news.n - 1].kv.mod_revision + 1;
+    w->handler.events(w->handler.arg, &news.header, news.events, news.n); /* may cancel: the last use of w */
+}
+
+static struct etcd_watcher *call_watch(struct etcd *e, const struct etcd_watch *watch,
+                                       const struct etcd_watch_handler *h)
+{
+    static const struct etcd_method method = {
+        .path = "/etcdserverpb.Watch/Watch", .is_repeatable = true, .finish = finish_watch, .news = watch_news};
+    struct etcd_watcher *w = malloc(sizeof(*w));
+    struct etcd_caller k = {.client = client_of(e), .method = &method, .arg = w};
+    struct etcd_bytes message;
+    if (w == NULL)
+        return NULL;
+    *w = (struct etcd_watcher){.handler = *h, .next = watch->from};
+    if (etcd_encode_watch(&k.client->out, watch, &message) == 0)
+        w->rpc = etcd_rpc_start(&k, message, &(struct etcd_rpc_options){.timeout_ms = WATCH_MS});
+    if (w->rpc == NULL) {
+        free(w);
+        return NULL;
+    }
+    return w;
+}
+
+static void call_cancel(struct etcd_watcher *w)
+{
+    etcd_rpc_cancel(w->rpc);
+    free(w);
+}
+
+const struct etcd_vtable etcd_client_vtable = {
+    .range = call_range,
+    .txn = call_txn,
+    .watch = call_watch,
+    .cancel = call_cancel,
+    .grant = call_grant,
+    .keepalive = call_keepalive,
+    .revoke = call_revoke,
+    .status = call_status,
+    .compact = call_compact,
+};

@@ -1,0 +1,260 @@
+/* Which member of etcd is used.
+ *
+ * The happy path: the first call makes the client look around; the first member that answers is used, by all calls and
+ * watches, until it fails. One at a time keeps the order of things simple: what was read from a member, its watch will
+ * tell, too.
+ *
+ * What can go wrong:
+ *   - A member is gone (its connection ends), or mute (net/grpc.h finds out): the next one is tried, and after STAGGER_MS
+ * without an answer one more beside it.
+ *   - A member answers but has no leader, or one that does not answer: after DOUBT_MS without any answer that needs one
+ * it is left. Elections take less.
+ *   - All are gone: each is tried after a pause of its own.
+ *   - A member says that it goes (GOAWAY): what it still answers is waited for, new calls go elsewhere. */
+#include "etcd/io/client_private.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/clock.h"
+#include "base/log.h"
+
+#define OPEN_MS      2000
+#define STAGGER_MS   300
+#define DOUBT_MS     2500
+#define PAUSE_MIN_MS 100
+#define PAUSE_MAX_MS 2000
+#define HOLD_MAX     (64u << 20) /* bytes of answers that are not complete */
+
+/* ── looking ── */
+
+void etcd_client_look(struct etcd_client *c, uint32_t within_ms)
+{
+    double within_s = within_ms / 1e3;
+    if (ev_is_active(&c->look) && ev_timer_remaining(c->loop, &c->look) <= within_s)
+        return;
+    ev_timer_stop(c->loop, &c->look);
+    ev_timer_set(&c->look, within_s, 0.);
+    ev_timer_start(c->loop, &c->look);
+}
+
+static void use(struct etcd_client *c, struct etcd_endpoint *p)
+{
+    c->current = p;
+    c->first = (size_t)(p - c->endpoints);
+    p->well_ms = clock_mono_ms();
+    log_event(LOG_LEVEL_INFO, "etcd_member", "endpoint", p->text, NULL);
+}
+
+/* Uses a member that is there, or tries one more. */
+static void seek(struct etcd_client *c)
+{
+    uint64_t now_ms = clock_mono_ms(), next_ms = UINT64_MAX;
+    for (size_t i = 0; i < c->n_endpoints; i++) {
+        struct etcd_endpoint *p = &c->endpoints[(c->first + i) % c->n_endpoints];
+        if (p->retry_ms > now_ms) {
+            next_ms = p->retry_ms < next_ms ? p->retry_ms : next_ms;
+        } else if (p->grpc == NULL) {
+            uint64_t other_ms = now_ms + (etcd_endpoint_connect(p) == 0 ? STAGGER_MS : PAUSE_MAX_MS);
+            next_ms = other_ms < next_ms ? other_ms : next_ms;
+            break;
+        } else if (grpc_is_ready(p->grpc)) {
+            use(c, p);
+            return;
+        }
+    }
+    if (next_ms != UINT64_MAX)
+        etcd_client_look(c, (uint32_t)(next_ms - now_ms));
+}
+
+static void on_look(struct ev_loop *loop, ev_timer *timer, int events)
+{
+    struct etcd_client *c = timer->data;
+    if (c->current != NULL && !grpc_is_ready(c->current->grpc))
+        c->current = NULL; /* it has said that it goes */
+    if (c->current == NULL)
+        seek(c);
+    if (c->current != NULL && !etcd_login_is_done(c))
+        etcd_login_begin(c);
+    etcd_rpc_send_waiting(c);
+}
+
+/* ── endpoints ── */
+
+/* Not to be used for a while. */
+static void pause_endpoint(struct etcd_endpoint *p, const char *why)
+{
+    struct etcd_client *c = p->client;
+    uint32_t pause_ms = PAUSE_MIN_MS << (p->failures < 5 ? p->failures : 5);
+    pause_ms = pause_ms < PAUSE_MAX_MS ? pause_ms : PAUSE_MAX_MS;
+    p->failures++;
+    p->retry_ms = clock_mono_ms() + pause_ms / 2 + rng_below(&c->rng, pause_ms / 2 + 1);
+    snprintf(c->why, sizeof(c->why), "%.100s: %s", p->text, why);
+    if (c->current != p)
+        return;
+    c->current = NULL;
+    c->first = (size_t)(p - c->endpoints + 1) % c->n_endpoints;
+    log_event(LOG_LEVEL_WARN, "etcd_member_left", "endpoint", p->text, "why", why, NULL);
+}
+
+static void on_opened(void *arg)
+{
+    struct etcd_endpoint *p = arg;
+    etcd_client_look(p->client, 0);
+}
+
+static void on_closed(void *arg, int code, const char *why)
+{
+    struct etcd_endpoint *p = arg;
+    struct etcd_client *c = p->client;
+    pause_endpoint(p, why);
+    grpc_free(p->grpc);
+    p->grpc = NULL;
+    etcd_rpc_end_waiting(c, p, ERR_UNAVAILABLE, why);
+    if (!list_is_empty(&c->waiting))
+        etcd_client_look(c, 0);
+}
+
+int etcd_endpoint_connect(struct etcd_endpoint *p)
+{
+    struct etcd_client *c = p->client;
+    if (p->grpc != NULL)
+        return 0;
+    return grpc_new(&(struct grpc_options){.loop = c->loop,
+                                           .host = p->host,
+                                           .port = p->port,
+                                           .tls = c->tls,
+                                           .server_name = c->server_name,
+                                           .open_ms = OPEN_MS,
+                                           .hold_max = HOLD_MAX,
+                                           .pings = true},
+                    &(struct grpc_hooks){.arg = p, .opened = on_opened, .closed = on_closed}, &p->grpc);
+}
+
+void etcd_endpoint_well(struct etcd_endpoint *p)
+{
+    p->well_ms = clock_mono_ms();
+    p->failures = 0;
+}
+
+void etcd_endpoint_doubt(struct etcd_endpoint *p, const char *why)
+{
+    struct etcd_client *c = p->client;
+    if (p != c->current || c->n_endpoints == 1 || clock_mono_ms() - p->well_ms < DOUBT_MS)
+        return;
+    pause_endpoint(p, why);
+    etcd_rpc_leave(p, why);
+    etcd_client_look(c, 0);
+}
+
+/* ── life ── */
+
+/* "https://etcd-1:2379", "[2001:db8::1]", "10.0.0.1" */
+static int parse_endpoint(const char *text, bool has_tls, struct etcd_endpoint *p, struct err *e)
+{
+    char rest[8] = "", end = '\0';
+    unsigned port = ETCD_PORT;
+    const char *at = text;
+    bool is_https = strncmp(at, "https://", 8) == 0;
+    if (is_https || strncmp(at, "http://", 7) == 0) {
+        if (is_https != has_tls)
+            return err_set(e, ERR_BADARG, "endpoint %s: %s", text,
+                           has_tls ? "it is in the clear, but TLS is configured"
+                                   : "it needs TLS, which is not configured");
+        at += is_https ? 8 : 7;
+    }
+    int n = at[0] == '[' ? sscanf(at, "[%255[0-9a-fA-F:.]]%7s", p->host, rest)
+                         : sscanf(at, "%255[^][:/ ]%7s", p->host, rest);
+    if (n < 1 || (n == 2 && (sscanf(rest, ":%5u%c", &port, &end) != 1 || port == 0 || port > 65535)))
+        return err_set(e, ERR_BADARG, "endpoint %s: not an address or a name, with or without a port", text);
+    p->port = (uint16_t)port;
+    snprintf(p->text, sizeof(p->text), at[0] == '[' ? "[%s]:%u" : "%s:%u", p->host, port);
+    return 0;
+}
+
+static int copy(const char *from, char **to, struct err *e)
+{
+    *to = from != NULL ? strdup(from) : NULL;
+    return from == NULL || *to != NULL ? 0 : err_set(e, ERR_NOMEM, "%s", err_meaning(ERR_NOMEM));
+}
+
+static int fill(struct etcd_client *c, const struct etcd_client_options *o, struct err *e)
+{
+    int rc = o->n_endpoints > 0 ? 0 : err_set(e, ERR_BADARG, "no endpoint of etcd is given");
+    if (rc == 0 && (o->user == NULL) != (o->password == NULL))
+        rc = err_set(e, ERR_BADARG, "a user of etcd and his password are needed, not one of them");
+    if (rc == 0)
+        rc = copy(o->user, &c->user, e);
+    if (rc == 0)
+        rc = copy(o->password, &c->password, e);
+    if (rc == 0)
+        rc = copy(o->server_name, &c->server_name, e);
+    if (rc == 0 && o->tls != NULL)
+        rc = tls_new(o->tls, &c->tls, e);
+    if (rc == 0 && (c->endpoints = calloc(o->n_endpoints, sizeof(*c->endpoints))) == NULL)
+        rc = err_set(e, ERR_NOMEM, "%s", err_meaning(ERR_NOMEM));
+    for (size_t i = 0; rc == 0 && i < o->n_endpoints; i++) {
+        c->endpoints[i].client = c;
+        c->n_endpoints = i + 1;
+        rc = parse_endpoint(o->endpoints[i], o->tls != NULL, &c->endpoints[i], e);
+    }
+    return rc;
+}
+
+static void on_refuse(struct ev_loop *loop, ev_timer *timer, int events)
+{
+    struct etcd_client *c = timer->data;
+    size_t n = c->n_refusals; /* who is told may be refused again */
+    for (size_t i = 0; i < n; i++) {
+        struct etcd_refusal r = c->refusals[i];
+        int code = r.code == ERR_NOMEM ? ERR_UNAVAILABLE : r.code;
+        r.caller.method->finish(&r.caller, code, err_meaning(r.code), (struct etcd_bytes){0});
+    }
+    c->n_refusals -= n;
+    memmove(c->refusals, c->refusals + n, c->n_refusals * sizeof(c->refusals[0]));
+}
+
+int etcd_client_new(const struct etcd_client_options *o, struct etcd **out, struct err *e)
+{
+    struct etcd_client *c = calloc(1, sizeof(*c));
+    if (c == NULL)
+        return err_set(e, ERR_NOMEM, "%s", err_meaning(ERR_NOMEM));
+    c->etcd.vtable = &etcd_client_vtable;
+    c->loop = o->loop;
+    c->rng.state = o->seed;
+    list_init(&c->waiting);
+    list_init(&c->sent);
+    ev_timer_init(&c->look, on_look, 0., 0.);
+    ev_timer_init(&c->refuse, on_refuse, 0., 0.);
+    c->look.data = c->refuse.data = c;
+    int rc = fill(c, o, e);
+    if (rc != 0) {
+        etcd_client_free(&c->etcd);
+        return rc;
+    }
+    c->first = rng_below(&c->rng, (uint32_t)c->n_endpoints);
+    *out = &c->etcd;
+    return 0;
+}
+
+void etcd_client_free(struct etcd *e)
+{
+    struct etcd_client *c = (struct etcd_client *)e;
+    if (c == NULL)
+        return;
+    etcd_rpc_free_all(c);
+    ev_timer_stop(c->loop, &c->look);
+    ev_timer_stop(c->loop, &c->refuse);
+    for (size_t i = 0; i < c->n_endpoints; i++)
+        grpc_free(c->endpoints[i].grpc);
+    free(c->endpoints);
+    tls_free(c->tls);
+    scratch_fini(&c->in);
+    scratch_fini(&c->out);
+    free(c->server_name);
+    free(c->user);
+    free(c->password);
+    free(c->token);
+    free(c);
+}

@@ -1,0 +1,80 @@
+/* The token that stands for user and password.
+ *
+ * The happy path: the first call finds no token and waits, etcd gives one, all that wait are sent with it.
+ *
+ * What can go wrong: tokens end after some idle minutes, with a restart of the member that keeps them, and with each
+ * change of etcd's users; etcd says so, and a new one is asked for. etcd 3.4 refuses a watch with an old token as if
+ * the user had no right to it, so that answer counts here, too. A wrong password is told to all that wait; it is tried
+ * again, but not often: each try costs etcd 0.1 s of CPU. An etcd without authentication needs no token, whatever is
+ * configured. */
+#include "etcd/io/client_private.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/clock.h"
+
+#define LOGIN_MS 5000 /* for an answer */
+#define PAUSE_MS 1000 /* after a refusal */
+
+bool etcd_login_is_done(const struct etcd_client *c)
+{
+    return c->user == NULL || c->token != NULL;
+}
+
+void etcd_login_forget(struct etcd_client *c, unsigned login)
+{
+    if (login != c->login)
+        return;
+    free(c->token);
+    c->token = NULL;
+}
+
+bool etcd_login_is_refused(int status, const char *why)
+{
+    return status == GRPC_UNAUTHENTICATED || strstr(why, "invalid auth token") != NULL ||
+           strstr(why, "revision of auth store is old") != NULL || strstr(why, "user name is empty") != NULL;
+}
+
+static void finish(const struct etcd_caller *k, int code, const char *why, struct etcd_bytes answer)
+{
+    struct etcd_client *c = k->client;
+    const char *token = "";
+    c->is_logging_in = false;
+    if (code == 0)
+        code = etcd_decode_login(&c->in, answer, &token);
+    bool is_needed = code == 0 || strstr(why, "authentication is not enabled") == NULL;
+    if (code == 0 || !is_needed) {
+        c->token = strdup(token);
+        c->login++;
+        etcd_rpc_send_waiting(c);
+    } else if (code != ERR_UNAVAILABLE) {
+        c->login_ms = clock_mono_ms() + PAUSE_MS;
+        etcd_rpc_end_waiting(c, NULL, ERR_NOAUTH, why);
+    }
+    if (!etcd_login_is_done(c))
+        etcd_client_look(c, ETCD_AGAIN_MS);
+}
+
+static const struct etcd_method method = {.path = "/etcdserverpb.Auth/Authenticate",
+                                          .is_repeatable = true,
+                                          .needs_leader = true,
+                                          .needs_no_token = true,
+                                          .finish = finish};
+
+void etcd_login_begin(struct etcd_client *c)
+{
+    struct etcd_caller k = {.client = c, .method = &method};
+    struct etcd_bytes message;
+    uint64_t now_ms = clock_mono_ms();
+    if (c->is_logging_in)
+        return;
+    if (now_ms < c->login_ms) {
+        etcd_client_look(c, (uint32_t)(c->login_ms - now_ms));
+        return;
+    }
+    c->is_logging_in = etcd_encode_login(&c->out, c->user, c->password, &message) == 0 &&
+                       etcd_rpc_start(&k, message, &(struct etcd_rpc_options){.timeout_ms = LOGIN_MS}) != NULL;
+    if (!c->is_logging_in)
+        etcd_client_look(c, ETCD_AGAIN_MS);
+}

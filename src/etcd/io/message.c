@@ -1,0 +1,373 @@
+/* Plain structs to and from protobuf.
+ *
+ * The happy path: a request is built as a tree of protobuf-c's structs in the scratch and packed there; an answer is
+ * unpacked into the scratch, and its arrays are made anew as the structs that the caller knows, which point to the same
+ * bytes.
+ *
+ * What can go wrong: an answer may lack every part (protobuf knows no missing field), so each pointer is looked at. A
+ * message may have many more pieces than its size suggests: unpacked_max bounds them. */
+#include "etcd/io/message.h"
+
+#include <string.h>
+
+#include "proto/etcd.pb-c.h"
+
+#define REQUEST_MAX (64 << 20)
+
+enum { COMPARE_CREATE = 1, COMPARE_MOD = 2, COMPARE_LEASE = 4 }; /* etcd's CompareTarget */
+enum { EVENT_DELETE = 1 };
+
+/* ── memory ── */
+
+static void *take(void *scratch, size_t n)
+{
+    return scratch_take(scratch, n);
+}
+
+static void keep(void *scratch, void *p)
+{
+    /* All goes at once. */
+}
+
+static void *take_message(struct scratch *s, const ProtobufCMessageDescriptor *type)
+{
+    void *m = scratch_take(s, type->sizeof_message);
+    if (m != NULL)
+        protobuf_c_message_init(type, m);
+    return m;
+}
+
+/* Room for at least one: a NULL always means that there is no memory. */
+static void *take_array(struct scratch *s, size_t n, size_t size)
+{
+    return scratch_take(s, (n > 0 ? n : 1) * size);
+}
+
+static int pack(struct scratch *s, const ProtobufCMessage *m, struct etcd_bytes *out)
+{
+    size_t len = protobuf_c_message_get_packed_size(m);
+    uint8_t *data = take_array(s, len, 1);
+    if (data == NULL)
+        return ERR_NOMEM;
+    *out = (struct etcd_bytes){data, protobuf_c_message_pack(m, data)};
+    return 0;
+}
+
+/* What a message may take when it is unpacked. Keys without values take 8 times their bytes, answers to puts 40 times,
+ * but those are few. */
+static size_t unpacked_max(size_t len)
+{
+    size_t of_small = 16384 + 64 * len, of_large = (64 << 20) + 4 * len;
+    return of_small < of_large ? of_small : of_large;
+}
+
+static void *unpack(struct scratch *s, const ProtobufCMessageDescriptor *type, struct etcd_bytes in)
+{
+    ProtobufCAllocator allocator = {.alloc = take, .free = keep, .allocator_data = s};
+    scratch_reset(s, unpacked_max(in.len));
+    return protobuf_c_message_unpack(type, &allocator, in.len, in.data);
+}
+
+static ProtobufCBinaryData bytes_of(const char *data, size_t len)
+{
+    return (ProtobufCBinaryData){.len = len, .data = (uint8_t *)(uintptr_t)data};
+}
+
+/* ── requests ── */
+
+static void fill_range(Pb__RangeRequest *m, const struct etcd_range *r)
+{
+    m->key = bytes_of(r->key, r->key_len);
+    m->range_end = bytes_of(r->end, r->end != NULL ? r->end_len : 0);
+    m->revision = r->revision;
+    m->limit = r->limit;
+    m->min_mod_revision = r->min_mod_revision;
+    m->serializable = r->is_serializable;
+    m->keys_only = r->keys_only;
+    m->count_only = r->count_only;
+}
+
+int etcd_encode_range(struct scratch *s, const struct etcd_range *r, struct etcd_bytes *out)
+{
+    Pb__RangeRequest m = PB__RANGE_REQUEST__INIT;
+    scratch_reset(s, REQUEST_MAX);
+    fill_range(&m, r);
+    return pack(s, &m.base, out);
+}
+
+static void fill_compare(Pb__Compare *m, const struct etcd_compare *c)
+{
+    m->key = bytes_of(c->key, c->key_len);
+    switch (c->target) {
+    case ETCD_MOD:
+        m->target = COMPARE_MOD;
+        m->target_union_case = PB__COMPARE__TARGET_UNION_MOD_REVISION;
+        m->mod_revision = c->is;
+        break;
+    case ETCD_CREATE:
+        m->target = COMPARE_CREATE;
+        m->target_union_case = PB__COMPARE__TARGET_UNION_CREATE_REVISION;
+        m->create_revision = c->is;
+        break;
+    case ETCD_LEASE:
+        m->target = COMPARE_LEASE;
+        m->target_union_case = PB__COMPARE__TARGET_UNION_LEASE;
+        m->lease = c->is;
+        break;
+    }
+}
+
+static int make_txn(struct scratch *s, const struct etcd_txn *t, unsigned depth, Pb__TxnRequest **out);
+
+static int make_op(struct scratch *s, const struct etcd_op *op, unsigned depth, Pb__RequestOp **out)
+{
+    Pb__RequestOp *m = *out = take_message(s, &pb__request_op__descriptor);
+    if (m == NULL)
+        return ERR_NOMEM;
+    switch (op->type) {
+    case ETCD_PUT:
+        m->request_case = PB__REQUEST_OP__REQUEST_PUT;
+        m->put = take_message(s, &pb__put_request__descriptor);
+        if (m->put == NULL)
+            return ERR_NOMEM;
+        m->put->key = bytes_of(op->key, op->key_len);
+        m->put->value = bytes_of(op->value, op->value_len);
+        m->put->lease = op->lease;
+        return 0;
+    case ETCD_DELETE:
+        m->request_case = PB__REQUEST_OP__REQUEST_DELETE_RANGE;
+        m->delete_range = take_message(s, &pb__delete_request__descriptor);
+        if (m->delete_range == NULL)
+            return ERR_NOMEM;
+        m->delete_range->key = bytes_of(op->key, op->key_len);
+        return 0;
+    case ETCD_GET:
+        m->request_case = PB__REQUEST_OP__REQUEST_RANGE;
+        m->range = take_message(s, &pb__range_request__descriptor);
+        if (m->range == NULL)
+            return ERR_NOMEM;
+        fill_range(m->range, &(struct etcd_range){.key = op->key, .key_len = op->key_len});
+        return 0;
+    case ETCD_TXN:
+        break;
+    }
+    m->request_case = PB__REQUEST_OP__REQUEST_TXN;
+    return depth > 0 ? ERR_BADARG : make_txn(s, op->txn, depth + 1, &m->txn);
+}
+
+static int make_ops(struct scratch *s, const struct etcd_op *ops, size_t n, unsigned depth, Pb__RequestOp ***out)
+{
+    *out = take_array(s, n, sizeof(**out));
+    int rc = *out != NULL ? 0 : ERR_NOMEM;
+    for (size_t i = 0; rc == 0 && i < n; i++)
+        rc = make_op(s, &ops[i], depth, &(*out)[i]);
+    return rc;
+}
+
+static int make_txn(struct scratch *s, const struct etcd_txn *t, unsigned depth, Pb__TxnRequest **out)
+{
+    Pb__TxnRequest *m = *out = take_message(s, &pb__txn_request__descriptor);
+    if (m == NULL || (m->compare = take_array(s, t->n_compares, sizeof(*m->compare))) == NULL)
+        return ERR_NOMEM;
+    for (size_t i = 0; i < t->n_compares; i++) {
+        m->compare[i] = take_message(s, &pb__compare__descriptor);
+        if (m->compare[i] == NULL)
+            return ERR_NOMEM;
+        fill_compare(m->compare[i], &t->compares[i]);
+    }
+    m->n_compare = t->n_compares;
+    m->n_success = t->n_then;
+    m->n_failure = t->n_otherwise;
+    int rc = make_ops(s, t->then, t->n_then, depth, &m->success);
+    return rc != 0 ? rc : make_ops(s, t->otherwise, t->n_otherwise, depth, &m->failure);
+}
+
+int etcd_encode_txn(struct scratch *s, const struct etcd_txn *t, struct etcd_bytes *out)
+{
+    Pb__TxnRequest *m;
+    scratch_reset(s, REQUEST_MAX);
+    int rc = make_txn(s, t, 0, &m);
+    return rc != 0 ? rc : pack(s, &m->base, out);
+}
+
+int etcd_encode_compact(struct scratch *s, int64_t revision, struct etcd_bytes *out)
+{
+    Pb__CompactionRequest m = PB__COMPACTION_REQUEST__INIT;
+    scratch_reset(s, REQUEST_MAX);
+    m.revision = revision;
+    return pack(s, &m.base, out);
+}
+
+int etcd_encode_watch(struct scratch *s, const struct etcd_watch *w, struct etcd_bytes *out)
+{
+    Pb__WatchCreateRequest create = PB__WATCH_CREATE_REQUEST__INIT;
+    Pb__WatchRequest m = PB__WATCH_REQUEST__INIT;
+    scratch_reset(s, REQUEST_MAX);
+    create.key = bytes_of(w->key, w->key_len);
+    create.range_end = bytes_of(w->end, w->end != NULL ? w->end_len : 0);
+    create.start_revision = w->from;
+    m.create_request = &create;
+    return pack(s, &m.base, out);
+}
+
+int etcd_encode_grant(struct scratch *s, int64_t ttl_s, struct etcd_bytes *out)
+{
+    Pb__LeaseGrantRequest m = PB__LEASE_GRANT_REQUEST__INIT;
+    scratch_reset(s, REQUEST_MAX);
+    m.ttl = ttl_s;
+    return pack(s, &m.base, out);
+}
+
+int etcd_encode_lease(struct scratch *s, int64_t lease, struct etcd_bytes *out)
+{
+    Pb__LeaseRequest m = PB__LEASE_REQUEST__INIT;
+    scratch_reset(s, REQUEST_MAX);
+    m.id = lease;
+    return pack(s, &m.base, out);
+}
+
+int etcd_encode_login(struct scratch *s, const char *user, const char *password, struct etcd_bytes *out)
+{
+    scratch_reset(s, REQUEST_MAX);
+    Pb__AuthenticateRequest *m = take_message(s, &pb__authenticate_request__descriptor);
+    if (m == NULL)
+        return ERR_NOMEM;
+    m->name = (char *)(uintptr_t)user;
+    m->password = (char *)(uintptr_t)password;
+    return pack(s, &m->base, out);
+}
+
+/* ── answers ── */
+
+static struct etcd_header header_of(const Pb__Header *h)
+{
+    if (h == NULL)
+        return (struct etcd_header){0};
+    return (struct etcd_header){.cluster = h->cluster_id, .member = h->member_id, .revision = h->revision};
+}
+
+static struct etcd_kv kv_of(const Pb__KeyValue *kv)
+{
+    return (struct etcd_kv){.key = (const char *)kv->key.data,
+                            .key_len = kv->key.len,
+                            .value = (const char *)kv->value.data,
+                            .value_len = kv->value.len,
+                            .create_revision = kv->create_revision,
+                            .mod_revision = kv->mod_revision,
+                            .lease = kv->lease};
+}
+
+int etcd_decode_range(struct scratch *s, struct etcd_bytes in, struct etcd_range_result *out)
+{
+    const Pb__RangeResponse *m = unpack(s, &pb__range_response__descriptor, in);
+    struct etcd_kv *kvs = m != NULL ? take_array(s, m->n_kvs, sizeof(*kvs)) : NULL;
+    if (kvs == NULL)
+        return ERR_FORMAT;
+    for (size_t i = 0; i < m->n_kvs; i++)
+        kvs[i] = kv_of(m->kvs[i]);
+    *out = (struct etcd_range_result){
+        .header = header_of(m->header), .kvs = kvs, .n = m->n_kvs, .count = m->count, .more = m->more};
+    return 0;
+}
+
+/* A get of one key. */
+static int fill_got(struct scratch *s, const Pb__RangeResponse *m, struct etcd_op_result *out)
+{
+    struct etcd_kv *kv = m->n_kvs > 0 ? scratch_take(s, sizeof(*kv)) : NULL;
+    if (kv != NULL)
+        *kv = kv_of(m->kvs[0]);
+    *out = (struct etcd_op_result){.type = ETCD_GET, .kv = kv};
+    return kv != NULL || m->n_kvs == 0 ? 0 : ERR_FORMAT;
+}
+
+static int fill_plain(struct scratch *s, const Pb__RangeResponse *range, bool is_delete, struct etcd_op_result *out)
+{
+    if (range != NULL)
+        return fill_got(s, range, out);
+    *out = (struct etcd_op_result){.type = is_delete ? ETCD_DELETE : ETCD_PUT};
+    return 0;
+}
+
+static int fill_inner(struct scratch *s, const Pb__InnerTxnResponse *m, struct etcd_op_result *out)
+{
+    struct etcd_txn_result *txn = scratch_take(s, sizeof(*txn));
+    struct etcd_op_result *ops = take_array(s, m->n_responses, sizeof(*ops));
+    int rc = txn != NULL && ops != NULL ? 0 : ERR_FORMAT;
+    for (size_t i = 0; rc == 0 && i < m->n_responses; i++)
+        rc = fill_plain(s, m->responses[i]->range, m->responses[i]->delete_range != NULL, &ops[i]);
+    if (rc == 0)
+        *txn = (struct etcd_txn_result){
+            .header = header_of(m->header), .succeeded = m->succeeded, .ops = ops, .n = m->n_responses};
+    *out = (struct etcd_op_result){.type = ETCD_TXN, .txn = txn};
+    return rc;
+}
+
+int etcd_decode_txn(struct scratch *s, struct etcd_bytes in, struct etcd_txn_result *out)
+{
+    const Pb__TxnResponse *m = unpack(s, &pb__txn_response__descriptor, in);
+    struct etcd_op_result *ops = m != NULL ? take_array(s, m->n_responses, sizeof(*ops)) : NULL;
+    int rc = ops != NULL ? 0 : ERR_FORMAT;
+    for (size_t i = 0; rc == 0 && i < m->n_responses; i++) {
+        const Pb__ResponseOp *op = m->responses[i];
+        rc = op->txn != NULL ? fill_inner(s, op->txn, &ops[i])
+                             : fill_plain(s, op->range, op->delete_range != NULL, &ops[i]);
+    }
+    if (rc == 0)
+        *out = (struct etcd_txn_result){
+            .header = header_of(m->header), .succeeded = m->succeeded, .ops = ops, .n = m->n_responses};
+    return rc;
+}
+
+int etcd_decode_news(struct scratch *s, struct etcd_bytes in, struct etcd_news *out)
+{
+    const Pb__WatchResponse *m = unpack(s, &pb__watch_response__descriptor, in);
+    struct etcd_event *events = m != NULL ? take_array(s, m->n_events, sizeof(*events)) : NULL;
+    if (events == NULL)
+        return ERR_FORMAT;
+    for (size_t i = 0; i < m->n_events; i++) {
+        if (m->events[i]->kv == NULL)
+            return ERR_FORMAT;
+        events[i] = (struct etcd_event){.is_delete = m->events[i]->type == EVENT_DELETE, .kv = kv_of(m->events[i]->kv)};
+    }
+    *out = (struct etcd_news){.header = header_of(m->header),
+                              .is_cancelled = m->canceled,
+                              .compacted = m->compact_revision,
+                              .reason = m->cancel_reason,
+                              .events = events,
+                              .n = m->n_events};
+    return 0;
+}
+
+int etcd_decode_lease(struct scratch *s, struct etcd_bytes in, struct etcd_lease *out)
+{
+    const Pb__LeaseResponse *m = unpack(s, &pb__lease_response__descriptor, in);
+    if (m == NULL)
+        return ERR_FORMAT;
+    *out = (struct etcd_lease){.id = m->id, .ttl_s = m->ttl};
+    return 0;
+}
+
+int etcd_decode_status(struct scratch *s, struct etcd_bytes in, struct etcd_status *out)
+{
+    const Pb__StatusResponse *m = unpack(s, &pb__status_response__descriptor, in);
+    if (m == NULL)
+        return ERR_FORMAT;
+    *out = (struct etcd_status){.header = header_of(m->header),
+                                .version = m->version,
+                                .db_bytes = m->db_size,
+                                .db_in_use_bytes = m->db_size_in_use,
+                                .leader = m->leader,
+                                .raft_term = m->raft_term};
+    for (size_t i = 0; i < m->n_errors; i++)
+        out->has_no_space |= strstr(m->errors[i], "NOSPACE") != NULL;
+    return 0;
+}
+
+int etcd_decode_login(struct scratch *s, struct etcd_bytes in, const char **token)
+{
+    const Pb__AuthenticateResponse *m = unpack(s, &pb__authenticate_response__descriptor, in);
+    if (m == NULL)
+        return ERR_FORMAT;
+    *token = m->token;
+    return 0;
+}

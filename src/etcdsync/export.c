@@ -1,0 +1,232 @@
+/* Which keys are to be there.
+ *
+ * The happy path: an instance changes, its key in each form is due, and is written at the end of the turn. Who becomes
+ * the writer walks over the registry once, a slice in each turn.
+ *
+ * What can go wrong: options of services change, or their guard begins, and with it what is answered of many: another
+ * walk. Memory runs out: another walk, later; to take a key away needs none. */
+#include "etcdsync/export_private.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/hash.h"
+
+#define SLICE    500  /* instances of a walk in a turn */
+#define PAUSE_MS 1000 /* after memory ran out */
+
+/* ── keys ── */
+
+void export_key_due(struct export *x, struct export_key *k)
+{
+    k->is_said = false;
+    list_remove(&k->link);
+    list_push(&x->due, &k->link);
+}
+
+void export_key_settle(struct export *x, struct export_key *k)
+{
+    k->seen_ms = x->now_ms;
+    list_remove(&k->link);
+    list_push(&x->settled, &k->link);
+}
+
+void export_key_free(struct export *x, struct export_key *k)
+{
+    map_remove(&x->keys, &k->node);
+    list_remove(&k->link);
+    description_unref(k->desc);
+    free(k);
+}
+
+static struct export_key *find(const struct export *x, const char *key, size_t len, uint64_t hash)
+{
+    for (struct map_node *n = map_first(&x->keys, hash); n != NULL; n = map_next(n)) {
+        struct export_key *k = CONTAINER_OF(n, struct export_key, node);
+        if (k->len == len && memcmp(k->key, key, len) == 0)
+            return k;
+    }
+    return NULL;
+}
+
+static struct export_key *make(struct export *x, const struct import_source *s, const char *key, size_t len,
+                               uint64_t hash)
+{
+    struct export_key *k = calloc(1, sizeof(*k) + len);
+    if (k == NULL)
+        return NULL;
+    k->source = s;
+    k->len = (uint16_t)len;
+    memcpy(k->key, key, len);
+    list_init(&k->link);
+    map_insert(&x->keys, &k->node, hash);
+    return k;
+}
+
+/* ── instances ── */
+
+/* `desc` NULL: it is to have no key. */
+static int want_one(struct export *x, const struct import_source *s, const struct service *service, const char *id,
+                    struct description *desc)
+{
+    char key[EXPORT_KEY_MAX];
+    size_t len = export_key(s, service, id, key);
+    if (len == 0)
+        return 0;
+    uint64_t hash = hash_bytes(key, len, x->options.seed);
+    struct export_key *k = find(x, key, len, hash);
+    uint32_t ttl_s = s->form == IMPORT_SKYDNS ? service->policy.ttl_s : 0;
+    if (k != NULL ? k->source != s : desc == NULL)
+        return 0;
+    if (k == NULL)
+        k = make(x, s, key, len, hash);
+    if (k == NULL)
+        return ERR_NOMEM;
+    bool is_same = k->desc != NULL && desc != NULL ? description_is_same_but_lease(k->desc, desc) && k->ttl_s == ttl_s
+                                                   : k->desc == desc;
+    struct description *old = k->desc;
+    k->desc = desc != NULL ? description_ref(desc) : NULL;
+    k->ttl_s = ttl_s;
+    description_unref(old);
+    if (desc == NULL && k->lease == 0)
+        export_key_free(x, k);
+    else if (!is_same)
+        export_key_due(x, k);
+    return 0;
+}
+
+static void want(struct export *x, const struct service *service, const char *id, struct description *desc)
+{
+    int rc = 0;
+    for (size_t i = 0; i < x->options.n_sources && rc == 0; i++)
+        rc = want_one(x, &x->sources[i], service, id, desc);
+    if (rc != 0)
+        x->walk_ms = x->now_ms + PAUSE_MS;
+}
+
+static void look_at(struct export *x, const struct instance *i)
+{
+    bool is_wanted = instance_is_served(i) && !i->service->is_hidden && !import_made(x->registry, i);
+    want(x, i->service, i->desc->id, is_wanted ? i->desc : NULL);
+}
+
+void export_change(struct export *x, const struct effect *change)
+{
+    const struct instance *i = change->u.change.instance;
+    const struct description *old = change->u.change.old_desc;
+    if (!x->is_writer)
+        return;
+    if (i == NULL)
+        x->walk_ms = 0;
+    else if (change->u.change.gone && old != NULL)
+        want(x, change->u.change.service, old->id, NULL);
+    else if (!change->u.change.gone && i->desc != NULL)
+        look_at(x, i);
+}
+
+/* ── all of them ── */
+
+static void end_walk(struct export *x)
+{
+    if (x->is_walking)
+        registry_walk_end(&x->walk);
+    x->is_walking = false;
+}
+
+static void begin_walk(struct export *x)
+{
+    end_walk(x);
+    x->walk_ms = UINT64_MAX;
+    x->is_walking = true;
+    registry_walk(x->registry, NULL, &x->walk);
+}
+
+static void walk(struct export *x)
+{
+    for (unsigned n = 0; n < SLICE && x->is_walking; n++) {
+        const struct instance *i = registry_walk_instance(&x->walk);
+        if (i != NULL)
+            look_at(x, i);
+        else if (registry_walk_service(&x->walk) == NULL)
+            end_walk(x);
+    }
+}
+
+/* What is there stays there, for the next writer, or until the lease ends. */
+static void forget(struct export *x)
+{
+    end_walk(x);
+    x->walk_ms = UINT64_MAX;
+    x->lease = x->former = 0;
+    x->lease_ms = 0;
+    x->has_taken_over = false;
+    memset(x->batch, 0, sizeof(x->batch));
+    for (struct map_node *n = map_each(&x->keys, NULL), *next; n != NULL; n = next) {
+        next = map_each(&x->keys, n);
+        export_key_free(x, CONTAINER_OF(n, struct export_key, node));
+    }
+}
+
+int export_new(const struct export_options *o, const struct export_sink *sink, struct registry *registry,
+               struct etcd *etcd, struct export **out)
+{
+    struct export *x = calloc(1, sizeof(*x) + o->n_sources * sizeof(x->sources[0]));
+    if (x == NULL)
+        return ERR_NOMEM;
+    x->options = *o;
+    memcpy(x->sources, o->sources, o->n_sources * sizeof(x->sources[0]));
+    x->sink = *sink;
+    x->registry = registry;
+    x->etcd = etcd;
+    x->walk_ms = UINT64_MAX;
+    list_init(&x->due);
+    list_init(&x->settled);
+    buf_init(&x->values, 0);
+    if (map_init(&x->keys) != 0) {
+        free(x);
+        return ERR_NOMEM;
+    }
+    *out = x;
+    return 0;
+}
+
+void export_free(struct export *x)
+{
+    if (x == NULL)
+        return;
+    forget(x);
+    map_fini(&x->keys);
+    buf_fini(&x->values);
+    free(x);
+}
+
+void export_turn(struct export *x, bool is_writer, uint64_t now_ms)
+{
+    x->now_ms = now_ms;
+    if (is_writer && !x->is_writer)
+        x->walk_ms = 0;
+    else if (!is_writer && x->is_writer)
+        forget(x);
+    x->is_writer = is_writer;
+    if (now_ms >= x->walk_ms)
+        begin_walk(x);
+    walk(x);
+    if (is_writer)
+        export_write(x);
+}
+
+uint64_t export_next_ms(const struct export *x)
+{
+    if (!x->is_writer)
+        return UINT64_MAX;
+    uint64_t next_ms = export_write_ms(x);
+    return x->is_walking ? 0 : x->walk_ms < next_ms ? x->walk_ms : next_ms;
+}
+
+void export_counts(const struct export *x, struct export_counts *out)
+{
+    *out = x->counts;
+    out->keys = x->keys.len;
+    for (const struct list *at = x->due.next; at != &x->due; at = at->next)
+        out->due++;
+}

@@ -1,0 +1,265 @@
+/* How keys get into etcd: a lease, and one batch at a time.
+ *
+ * The happy path: up to EXPORT_BATCH keys that are due go out in one transaction, each as one of its own:
+ *
+ *     compare    MOD(key) == as last seen
+ *     then       put or delete
+ *     otherwise  get: it is due again, and compared with that
+ *
+ * So whatever was sent before and arrives late changes nothing: a put by a process that had this office before, or one
+ * whose answer was lost.
+ *
+ * What can go wrong: an answer is lost. All of its keys are due again. Where a put was to make a key, and the key is to
+ * go now, nothing is there either way, so the late put would find what it compares with: such a key is taken away once
+ * more LOOK_MS later. The lease ends, because etcd was away: another one, and all is written again. Who had this office
+ * before left so many keys that their lease would end before all have ours: it is kept alive until then. Somebody
+ * changes or deletes a key of ours: each is looked at every LOOK_MS. If another registry writes the same key, who wrote
+ * last has it, as its lease tells; the other one writes when it is gone. */
+#include "etcdsync/export_private.h"
+
+#include <string.h>
+
+#define CALL_MS   5000
+#define PAUSE_MS  1000 /* after something has failed */
+#define LOOK_MS   60000
+#define RENEWALS  3    /* of the lease in its time */
+#define FORMER_MS 5000 /* between two renewals of another writer's */
+
+/* ── telling ── */
+
+static void fail(struct export *x, const char *why)
+{
+    x->counts.failures++;
+    x->write_ms = x->now_ms + PAUSE_MS;
+    if (!x->is_failing)
+        x->sink.tell(x->sink.arg, why);
+    x->is_failing = true;
+}
+
+static void succeed(struct export *x)
+{
+    if (x->is_failing)
+        x->sink.tell(x->sink.arg, NULL);
+    x->is_failing = false;
+}
+
+/* ── the lease ── */
+
+/* When to ask for it next. */
+static void lease_again(struct export *x, int code, int64_t ttl_s)
+{
+    x->is_leasing = false;
+    x->lease_ms = x->now_ms + (code == 0 ? (uint64_t)ttl_s * 1000 / RENEWALS : PAUSE_MS);
+}
+
+static void on_granted(void *arg, int code, const char *why, int64_t lease, int64_t ttl_s)
+{
+    struct export *x = arg;
+    lease_again(x, code, ttl_s);
+    if (code != 0) {
+        fail(x, why);
+    } else if (x->is_writer) { /* else it ends by itself */
+        x->lease = lease;
+        while (!list_is_empty(&x->settled))
+            export_key_due(x, CONTAINER_OF(x->settled.next, struct export_key, link));
+    }
+    x->sink.wake(x->sink.arg);
+}
+
+static void on_kept(void *arg, int code, const char *why, int64_t lease, int64_t ttl_s)
+{
+    struct export *x = arg;
+    (void)lease;
+    if (code == 0 && ttl_s == 0)
+        x->lease = 0;
+    lease_again(x, code, x->lease != 0 ? ttl_s : 0); /* it may have been forgotten meanwhile */
+    if (code != 0)
+        fail(x, why);
+    else if (list_is_empty(&x->due) && !x->is_writing) /* else that tells */
+        succeed(x);
+    x->sink.wake(x->sink.arg);
+}
+
+static void keep(struct export *x)
+{
+    if (x->is_leasing || x->now_ms < x->lease_ms)
+        return;
+    x->is_leasing = true;
+    if (x->lease == 0)
+        x->etcd->vtable->grant(x->etcd, x->options.ttl_s, CALL_MS, on_granted, x);
+    else
+        x->etcd->vtable->keepalive(x->etcd, x->lease, CALL_MS, on_kept, x);
+}
+
+static void on_former_kept(void *arg, int code, const char *why, int64_t lease, int64_t ttl_s)
+{
+    (void)arg, (void)code, (void)why, (void)lease, (void)ttl_s; /* it was a favour */
+}
+
+/* Only while the keys that were there are taken over: then it ends, with those that nobody knows. */
+static void keep_former(struct export *x)
+{
+    if (list_is_empty(&x->due) && !x->is_writing && !x->is_walking)
+        x->has_taken_over = true;
+    if (x->has_taken_over || x->former == 0 || x->now_ms < x->former_ms)
+        return;
+    x->former_ms = x->now_ms + FORMER_MS;
+    x->etcd->vtable->keepalive(x->etcd, x->former, CALL_MS, on_former_kept, x);
+}
+
+/* ── a batch ── */
+
+/* It is gone. If a put may still be on its way it is taken away once more. */
+static void end(struct export *x, struct export_key *k)
+{
+    if (x->now_ms < x->doubt_ms)
+        export_key_settle(x, k);
+    else
+        export_key_free(x, k);
+}
+
+/* `kv`: what is there in place of what was expected; NULL: nothing. */
+static void take_found(struct export *x, struct export_key *k, const struct etcd_kv *kv)
+{
+    /* a copy that somebody made has none, and would stay */
+    bool is_ours = kv != NULL && (kv->lease == x->lease || kv->lease == 0);
+    if (kv != NULL && !is_ours)
+        x->former = kv->lease;
+    if (k->is_said && kv != NULL && (kv->mod_revision == k->mod || !is_ours)) {
+        export_key_settle(x, k);
+    } else if (k->desc == NULL && !is_ours) {
+        end(x, k);
+    } else {
+        k->mod = kv != NULL ? kv->mod_revision : 0;
+        export_key_due(x, k);
+    }
+}
+
+static void take_written(struct export *x, struct export_key *k, bool is_put, int64_t revision)
+{
+    bool is_changed = !list_is_empty(&k->link);
+    k->mod = is_put ? revision : 0;
+    x->counts.writes++;
+    if (is_changed)
+        return;
+    k->is_said = is_put;
+    if (is_put)
+        export_key_settle(x, k);
+    else
+        end(x, k);
+}
+
+static void on_written(void *arg, int code, const char *why, const struct etcd_txn_result *result)
+{
+    struct export *x = arg;
+    x->is_writing = false;
+    if (code == 0) {
+        succeed(x);
+    } else {
+        fail(x, why);
+        x->doubt_ms = x->now_ms + LOOK_MS;
+        x->lease_ms = x->now_ms; /* is it still there? */
+    }
+    for (size_t i = 0; i < x->n_batch; i++) {
+        struct export_key *k = x->batch[i];
+        const struct etcd_op_result *r = code == 0 ? &result->ops[i] : NULL;
+        if (k == NULL)
+            continue;
+        if (r == NULL)
+            export_key_due(x, k);
+        else if (r->type != ETCD_TXN)
+            take_found(x, k, r->kv);
+        else if (r->txn->succeeded)
+            take_written(x, k, r->txn->ops[0].type == ETCD_PUT, result->header.revision);
+        else
+            take_found(x, k, r->txn->ops[0].kv);
+    }
+    x->sink.wake(x->sink.arg);
+}
+
+/* Of each key in a batch. */
+struct parts {
+    struct etcd_compare compare;
+    struct etcd_op change, get;
+    struct etcd_txn txn;
+    size_t value; /* where it begins in x->values */
+};
+
+static void prepare(struct export *x, struct export_key *k, struct parts *p)
+{
+    p->value = x->values.len;
+    p->get = (struct etcd_op){.type = ETCD_GET, .key = k->key, .key_len = k->len};
+    p->change = (struct etcd_op){.type = k->desc != NULL ? ETCD_PUT : ETCD_DELETE, .key = k->key, .key_len = k->len};
+    if (k->desc != NULL) {
+        export_value(k->source, k->desc, k->ttl_s, &x->values);
+        p->change.value_len = x->values.len - p->value;
+        p->change.lease = k->lease = x->lease;
+    }
+    p->compare = (struct etcd_compare){ETCD_MOD, k->key, k->len, k->mod};
+    p->txn = (struct etcd_txn){.compares = &p->compare,
+                               .n_compares = 1,
+                               .then = &p->change,
+                               .n_then = 1,
+                               .otherwise = &p->get,
+                               .n_otherwise = 1};
+}
+
+/* Who is looked at takes others along, so that they are looked at together from then on. */
+static struct list *next_due(const struct export *x, bool is_first)
+{
+    struct list *oldest = x->settled.next;
+    if (!list_is_empty(&x->due))
+        return x->due.next;
+    uint64_t age_ms = is_first ? LOOK_MS : LOOK_MS / 2;
+    return oldest != &x->settled && x->now_ms >= CONTAINER_OF(oldest, struct export_key, link)->seen_ms + age_ms
+               ? oldest
+               : NULL;
+}
+
+static void send(struct export *x)
+{
+    struct parts parts[EXPORT_BATCH];
+    struct etcd_op ops[EXPORT_BATCH];
+    struct list *next;
+    size_t n = 0;
+    buf_reset(&x->values);
+    for (; n < EXPORT_BATCH && (next = next_due(x, n == 0)) != NULL; n++) {
+        struct export_key *k = x->batch[n] = CONTAINER_OF(next, struct export_key, link);
+        list_remove(next);
+        prepare(x, k, &parts[n]);
+        ops[n] = k->is_said ? parts[n].get : (struct etcd_op){.type = ETCD_TXN, .txn = &parts[n].txn};
+    }
+    x->n_batch = n;
+    if (n == 0)
+        return;
+    if (x->values.failed) {
+        on_written(x, ERR_NOMEM, err_meaning(ERR_NOMEM), NULL);
+        return;
+    }
+    for (size_t i = 0; i < n; i++)
+        parts[i].change.value = parts[i].change.value_len > 0 ? (const char *)x->values.data + parts[i].value : NULL;
+    x->is_writing = true;
+    x->etcd->vtable->txn(x->etcd, &(struct etcd_txn){.then = ops, .n_then = n}, CALL_MS, on_written, x);
+}
+
+void export_write(struct export *x)
+{
+    keep(x);
+    keep_former(x);
+    if (x->lease != 0 && !x->is_writing && x->now_ms >= x->write_ms)
+        send(x);
+}
+
+uint64_t export_write_ms(const struct export *x)
+{
+    const struct list *oldest = x->settled.next;
+    uint64_t lease_ms = x->is_leasing ? UINT64_MAX : x->lease_ms, write_ms = UINT64_MAX;
+    if (!list_is_empty(&x->due))
+        write_ms = x->write_ms;
+    else if (oldest != &x->settled)
+        write_ms = CONTAINER_OF((uintptr_t)oldest, struct export_key, link)->seen_ms + LOOK_MS;
+    write_ms = write_ms > x->write_ms ? write_ms : x->write_ms;
+    if (x->lease == 0 || x->is_writing)
+        write_ms = UINT64_MAX;
+    return lease_ms < write_ms ? lease_ms : write_ms;
+}

@@ -1,0 +1,313 @@
+/* Which key has which instance.
+ *
+ * The happy path: a key is new, its value is read, its instance is placed; the key goes, and the instance with it.
+ *
+ * What can go wrong: a value that means nothing, or that the registry refuses, is told of once, until it says something
+ * else. Two keys name the same instance: the second one waits. What waits is tried again a second after something has
+ * gone. */
+#include "etcdsync/import_private.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/hash.h"
+
+#define RETRY_MS 1000
+
+/* ── telling ── */
+
+/* What is wrong, but not with which value, which is in quotes: some programs write another one each second. */
+static uint64_t hash_reason(const char *why)
+{
+    const char *value = strchr(why, '"'), *rest = strrchr(why, '"');
+    uint64_t hash = value != NULL ? hash_bytes(why, (size_t)(value - why), 1) : 1;
+    rest = rest != NULL ? rest : why;
+    return hash_bytes(rest, strlen(rest), hash) | 1;
+}
+
+static void tell(struct import_key *k, const char *why)
+{
+    struct import *m = k->range->import;
+    uint64_t hash = hash_reason(why);
+    if (hash != k->told)
+        m->sink.tell(m->sink.arg, k->key, why);
+    k->told = hash;
+}
+
+/* ── instances ── */
+
+/* Service and id as they are compared: case folded, '_' as '-'. */
+struct name {
+    size_t len;
+    char text[SERVICE_NAME_MAX + INSTANCE_ID_MAX + 2];
+};
+
+static struct name name_of(const char *service, const char *id)
+{
+    struct name n;
+    n.len = strlen(label_fold(service, n.text)) + 1;
+    n.len += strlen(label_fold(id, n.text + n.len));
+    return n;
+}
+
+static bool has_name(const struct import_instance *i, const struct name *name)
+{
+    const struct name own = name_of(i->service, i->desc->id);
+    return own.len == name->len && memcmp(own.text, name->text, name->len) == 0;
+}
+
+static bool is_same(const struct import_instance *a, const struct import_instance *b)
+{
+    const struct name name = name_of(b->service, b->desc->id);
+    return has_name(a, &name);
+}
+
+static uint64_t hash_of(const struct import *m, const struct name *name)
+{
+    return hash_bytes(name->text, name->len, m->options.seed);
+}
+
+/* The key that has this instance; NULL: none. */
+static struct import_key *find_owner(const struct import *m, const struct name *name, uint64_t hash)
+{
+    for (struct map_node *n = map_first(&m->places, hash); n != NULL; n = map_next(n))
+        if (has_name(&CONTAINER_OF(n, struct import_key, place)->instance, name))
+            return CONTAINER_OF(n, struct import_key, place);
+    return NULL;
+}
+
+const struct import_instance *import_find(const struct import *m, const char *service, const char *id)
+{
+    const struct name name = name_of(service, id);
+    const struct import_key *k = find_owner(m, &name, hash_of(m, &name));
+    return k != NULL ? &k->instance : NULL;
+}
+
+const struct import_instance *import_each(const struct import *m, const struct import_instance *after)
+{
+    const struct map_node *last =
+        after != NULL ? &CONTAINER_OF((uintptr_t)after, struct import_key, instance)->place : NULL;
+    struct map_node *n = map_each(&m->places, last);
+    return n != NULL ? &CONTAINER_OF(n, struct import_key, place)->instance : NULL;
+}
+
+static void retry_soon(struct import *m)
+{
+    m->retry_ms = m->now_ms + RETRY_MS;
+    m->sink.wake(m->sink.arg);
+}
+
+/* ERR_NOMEM: it still is. */
+static int take(struct import_key *k)
+{
+    struct import *m = k->range->import;
+    int rc = k->is_placed ? m->sink.take(m->sink.arg, &k->instance) : 0;
+    if (rc != 0 || !k->is_placed)
+        return rc;
+    map_remove(&m->places, &k->place);
+    k->is_placed = false;
+    m->counts.instances--;
+    retry_soon(m);
+    return 0;
+}
+
+/* Also if it is: what the key says may have changed. */
+static int place(struct import_key *k)
+{
+    struct import *m = k->range->import;
+    struct err e;
+    const struct name name = name_of(k->instance.service, k->instance.desc->id);
+    uint64_t hash = hash_of(m, &name);
+    const struct import_key *owner = find_owner(m, &name, hash);
+    int rc = owner == NULL || owner == k
+                 ? m->sink.place(m->sink.arg, &k->instance, k->key, &e)
+                 : err_set(&e, ERR_BADARG, "instance \"%s\" of service \"%s\" is what the key %.128s says",
+                           k->instance.desc->id, k->instance.service, owner->key);
+    if (rc == ERR_NOMEM)
+        return rc;
+    if (rc != 0) {
+        tell(k, e.text);
+        return take(k);
+    }
+    if (!k->is_placed) {
+        map_insert(&m->places, &k->place, hash);
+        m->counts.instances++;
+    }
+    k->is_placed = true;
+    k->told = 0;
+    return 0;
+}
+
+bool import_made(const struct registry *r, const struct instance *i)
+{
+    const char *origin = registry_file(r, i);
+    return (origin != NULL && strncmp(origin, IMPORT_ORIGIN, strlen(IMPORT_ORIGIN)) == 0) ||
+           description_is_imported(i->desc);
+}
+
+/* ── keys ── */
+
+static struct import_key *find_key(const struct import_range *r, const struct etcd_kv *kv, uint64_t hash)
+{
+    for (struct map_node *n = map_first(&r->import->keys, hash); n != NULL; n = map_next(n)) {
+        struct import_key *k = CONTAINER_OF(n, struct import_key, node);
+        if (k->range == r && k->len == kv->key_len && memcmp(k->key, kv->key, k->len) == 0)
+            return k;
+    }
+    return NULL;
+}
+
+static struct import_key *make_key(struct import_range *r, const struct etcd_kv *kv, uint64_t hash)
+{
+    struct import_key *k = calloc(1, sizeof(*k) + kv->key_len + 1);
+    if (k == NULL)
+        return NULL;
+    k->range = r;
+    k->len = (uint16_t)kv->key_len;
+    memcpy(k->key, kv->key, kv->key_len);
+    map_insert(&r->import->keys, &k->node, hash);
+    r->n_keys++;
+    return k;
+}
+
+static void free_key(struct import_key *k)
+{
+    map_remove(&k->range->import->keys, &k->node);
+    k->range->n_keys--;
+    description_unref(k->instance.desc);
+    free(k);
+}
+
+int import_put(struct import_range *r, const struct etcd_kv *kv)
+{
+    struct import *m = r->import;
+    struct import_instance now;
+    struct err e;
+    r->has_long = r->has_long || kv->key_len > IMPORT_KEY_MAX;
+    if (kv->key_len > IMPORT_KEY_MAX)
+        return 0;
+    uint64_t hash = hash_bytes(kv->key, kv->key_len, m->options.seed);
+    struct import_key *k = find_key(r, kv, hash);
+    if (k == NULL)
+        k = make_key(r, kv, hash);
+    if (k == NULL)
+        return ERR_NOMEM;
+    k->copy = r->copy;
+    if (k->mod == kv->mod_revision)
+        return 0;
+    int rc = import_read(&r->source, &m->options.limits, kv, &now, &e);
+    if (rc == ERR_NOMEM)
+        return rc;
+    bool is_read = rc == 0;
+    rc = is_read && k->is_placed && is_same(&k->instance, &now) ? 0 : take(k);
+    if (rc == 0) {
+        description_unref(k->instance.desc);
+        k->instance = is_read ? now : (struct import_instance){.desc = NULL};
+        rc = is_read ? place(k) : 0;
+    } else if (is_read) {
+        description_unref(now.desc);
+    }
+    if (!is_read && e.code != ERR_NOTFOUND)
+        tell(k, e.text);
+    k->mod = rc == 0 ? kv->mod_revision : 0;
+    return rc;
+}
+
+int import_drop(struct import_range *r, const struct etcd_kv *kv)
+{
+    struct import_key *k = find_key(r, kv, hash_bytes(kv->key, kv->key_len, r->import->options.seed));
+    int rc = k != NULL ? take(k) : 0;
+    if (rc == 0 && k != NULL)
+        free_key(k);
+    return rc;
+}
+
+int import_sweep(struct import_range *r)
+{
+    int rc = 0;
+    for (struct map_node *n = map_each(&r->import->keys, NULL), *next; n != NULL && rc == 0; n = next) {
+        struct import_key *k = CONTAINER_OF(n, struct import_key, node);
+        next = map_each(&r->import->keys, n);
+        if (k->range == r && k->copy != r->copy) {
+            rc = take(k);
+            if (rc == 0)
+                free_key(k);
+        }
+    }
+    return rc;
+}
+
+/* ── all of it ── */
+
+int import_new(const struct import_options *o, const struct import_sink *sink, struct etcd *etcd, struct import **out)
+{
+    struct import *m = calloc(1, sizeof(*m) + o->n_sources * sizeof(m->ranges[0]));
+    if (m == NULL)
+        return ERR_NOMEM;
+    m->options = *o;
+    m->sink = *sink;
+    m->etcd = etcd;
+    m->retry_ms = UINT64_MAX;
+    for (size_t i = 0; i < o->n_sources; i++)
+        m->ranges[i] = (struct import_range){.import = m, .source = o->sources[i]};
+    if (map_init(&m->keys) != 0 || map_init(&m->places) != 0) {
+        import_free(m);
+        return ERR_NOMEM;
+    }
+    *out = m;
+    return 0;
+}
+
+void import_free(struct import *m)
+{
+    if (m == NULL)
+        return;
+    for (size_t i = 0; i < m->options.n_sources; i++)
+        import_unfollow(&m->ranges[i]);
+    for (struct map_node *n = map_each(&m->keys, NULL), *next; n != NULL; n = next) {
+        next = map_each(&m->keys, n);
+        free_key(CONTAINER_OF(n, struct import_key, node));
+    }
+    map_fini(&m->keys);
+    map_fini(&m->places);
+    free(m);
+}
+
+static void retry(struct import *m)
+{
+    m->retry_ms = UINT64_MAX;
+    for (struct map_node *n = map_each(&m->keys, NULL); n != NULL; n = map_each(&m->keys, n)) {
+        struct import_key *k = CONTAINER_OF(n, struct import_key, node);
+        if (k->instance.desc != NULL && !k->is_placed && place(k) == ERR_NOMEM)
+            retry_soon(m);
+    }
+}
+
+void import_turn(struct import *m, uint64_t now_ms)
+{
+    m->now_ms = now_ms;
+    if (now_ms >= m->retry_ms)
+        retry(m);
+    for (size_t i = 0; i < m->options.n_sources; i++)
+        import_follow(&m->ranges[i]);
+}
+
+uint64_t import_next_ms(const struct import *m)
+{
+    uint64_t next = m->retry_ms;
+    for (size_t i = 0; i < m->options.n_sources; i++) {
+        const struct import_range *r = &m->ranges[i];
+        if (!r->is_asking && r->due_ms < next)
+            next = r->due_ms;
+    }
+    return next;
+}
+
+void import_counts(const struct import *m, struct import_counts *out)
+{
+    *out = m->counts;
+    out->keys = m->keys.len;
+    out->is_complete = true;
+    for (size_t i = 0; i < m->options.n_sources; i++)
+        out->is_complete = out->is_complete && m->ranges[i].is_known;
+}

@@ -1,0 +1,288 @@
+/* What a key and its value say, in each of the forms. The happy path: the key continues with the name of a service and,
+ * behind a slash, with anything that tells its instances apart, which becomes the id; the value has address and port.
+ *
+ * What can go wrong: all of it is written by others, and nothing here ends anything but the one key. */
+#include <jansson.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <strings.h>
+
+#include "etcdsync/import.h"
+
+#define MIDDLES_MAX 8  /* labels of a SkyDNS name between the service and its last one */
+#define META_MAX    32 /* members of an endpoint's metadata */
+#define NUMBERS     4
+
+/* The parts of a description while it is put together; `in` points to the others. */
+struct parts {
+    struct description_input in;
+    char address[CONFIG_HOST_MAX + 1], id[INSTANCE_ID_MAX + 1];
+    char numbers[NUMBERS][24];
+    char middles[MIDDLES_MAX][TAG_MAX + 1];
+    const char *tags[MIDDLES_MAX];
+    struct meta meta[META_MAX];
+    char meta_texts[META_MAX][24];
+    char mark[IMPORT_KEY_MAX + 1];
+};
+
+/* ── keys ── */
+
+static int take_service(const char *name, size_t len, struct import_instance *out, struct err *e)
+{
+    if (len > SERVICE_NAME_MAX || memchr(name, '\0', len) != NULL)
+        return err_set(e, ERR_BADARG, "a service's name has at most %d bytes, \"%.*s\" does not", SERVICE_NAME_MAX,
+                       len > SERVICE_NAME_MAX ? SERVICE_NAME_MAX : (int)len, name);
+    memcpy(out->service, name, len);
+    out->service[len] = '\0';
+    return service_name_check(out->service, e);
+}
+
+/* A mark in the key needs no memory: it holds for every process, and after every restart. */
+static bool is_own(const char *rest, const char *end)
+{
+    const char *last = end;
+    while (last > rest && last[-1] != '/')
+        last--;
+    return (size_t)(end - last) >= strlen(IMPORT_OWN) && memcmp(last, IMPORT_OWN, strlen(IMPORT_OWN)) == 0;
+}
+
+/* "eu/10.0.0.5:8080" is eu-10-0-0-5-8080. What would be no id, or a long one, is left to the address and the port. */
+static void take_id(const char *rest, size_t len, struct parts *p)
+{
+    if (len == 0 || len > INSTANCE_ID_MAX)
+        return;
+    for (size_t i = 0; i < len; i++) {
+        char c = rest[i];
+        bool is_good = (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z') || (c >= '0' && c <= '9');
+        p->id[i] = is_good ? c : '-';
+    }
+    p->id[len] = '\0';
+    if (instance_id_check(p->id, NULL) == 0)
+        p->in.id = p->id;
+}
+
+/* x.eu.web.service.local is "web/eu/x": found by eu.web.service.local, too. */
+static void take_middles(const char *rest, size_t len, struct parts *p)
+{
+    const char *end = rest + len, *slash;
+    while ((slash = memchr(rest, '/', (size_t)(end - rest))) != NULL && p->in.n_tags < MIDDLES_MAX) {
+        char *tag = p->middles[p->in.n_tags];
+        size_t n = (size_t)(slash - rest);
+        if (n <= TAG_MAX) {
+            memcpy(tag, rest, n);
+            tag[n] = '\0';
+            if (tag_is_label(tag) && strcasecmp(tag, "tcp") != 0 && strcasecmp(tag, "udp") != 0)
+                p->tags[p->in.n_tags++] = tag;
+        }
+        rest = slash + 1;
+    }
+    p->in.tags = p->tags;
+}
+
+/* ── values ── */
+
+/* "10.0.0.5:8080", "[2001:db8::5]:8080", "10.0.0.5" */
+static int take_pair(const char *text, size_t len, struct parts *p, struct err *e)
+{
+    while (len > 0 && strchr(" \t\r\n", text[len - 1]) != NULL)
+        len--;
+    if (len == 0 || len > CONFIG_HOST_MAX || memchr(text, '\0', len) != NULL)
+        return err_set(e, ERR_BADARG, "host:port is expected, as 10.0.0.5:8080");
+    memcpy(p->address, text, len);
+    p->address[len] = '\0';
+    char *colon = strrchr(p->address, ':'), *bracket = strchr(p->address, ']');
+    bool has_port = colon != NULL && (bracket != NULL ? colon == bracket + 1 : colon == strchr(p->address, ':'));
+    p->in.address = p->address;
+    p->in.port = "0";
+    if (has_port) {
+        *colon = '\0';
+        p->in.port = colon + 1;
+    }
+    if (bracket != NULL && p->address[0] == '[') {
+        *bracket = '\0';
+        p->in.address++;
+    }
+    return 0;
+}
+
+static int read_plain(const struct etcd_kv *kv, struct parts *p, json_t *value, struct err *e)
+{
+    (void)value;
+    return take_pair(kv->value, kv->value_len, p, e);
+}
+
+/* A member as text, whatever it is: if it is wrong that is said where it is read. NULL: it is not given, or 0. */
+static const char *member(struct parts *p, unsigned i, const json_t *from, const char *key)
+{
+    const json_t *value = json_object_get(from, key);
+    char *text = p->numbers[i]; /* of zeros, the last of which stays */
+    if (value == NULL || json_is_null(value))
+        return NULL;
+    if (json_is_string(value))
+        return json_string_value(value);
+    (void)json_dumpb(value, text, sizeof(p->numbers[i]) - 1, JSON_ENCODE_ANY);
+    return strcmp(text, "0") != 0 ? text : NULL;
+}
+
+static void add_meta(struct parts *p, const char *key, const char *text)
+{
+    if (text != NULL && text[0] != '\0' && p->in.n_meta < META_MAX)
+        p->meta[p->in.n_meta++] = (struct meta){.key = key, .value = text};
+}
+
+/* {"host": "10.0.0.5", "port": 8080, "priority": 10, "weight": 50, "ttl": 30, "text": "...", "group": "..."}. Who gives
+ * neither priority nor weight has ours, so that instances of all kinds share a service. How long answers hold is the
+ * service's own business here. */
+static int read_skydns(const struct etcd_kv *kv, struct parts *p, json_t *value, struct err *e)
+{
+    (void)kv;
+    const char *host = member(p, 0, value, "host"), *port = member(p, 1, value, "port");
+    if (host == NULL || host[0] == '\0')
+        return err_set(e, ERR_NOTFOUND, "it has no host");
+    p->in.address = host;
+    p->in.port = port != NULL ? port : "0";
+    p->in.priority = member(p, 3, value, "priority");
+    p->in.weight = member(p, 2, value, "weight");
+    add_meta(p, "text", json_string_value(json_object_get(value, "text")));
+    add_meta(p, "group", json_string_value(json_object_get(value, "group")));
+    return 0;
+}
+
+/* {"Op": 0, "Addr": "10.0.0.5:8080", "Metadata": {"zone": "eu"}} */
+static int read_endpoint(const struct etcd_kv *kv, struct parts *p, json_t *value, struct err *e)
+{
+    (void)kv;
+    const char *addr = json_string_value(json_object_get(value, "Addr")), *key;
+    json_t *metadata = json_object_get(value, "Metadata"), *member;
+    if (addr == NULL)
+        return err_set(e, ERR_BADARG, "\"Addr\" is expected, as {\"Addr\": \"10.0.0.5:8080\"}");
+    json_object_foreach(metadata, key, member)
+    {
+        char *text = p->meta_texts[p->in.n_meta < META_MAX ? p->in.n_meta : 0];
+        if (json_is_integer(member)) {
+            (void)snprintf(text, sizeof(p->meta_texts[0]), "%lld", (long long)json_integer_value(member));
+            add_meta(p, key, text);
+        } else {
+            add_meta(p, key,
+                     json_is_boolean(member) ? (json_is_true(member) ? "true" : "false") : json_string_value(member));
+        }
+    }
+    add_meta(p, "metadata", json_string_value(metadata));
+    return take_pair(addr, strlen(addr), p, e);
+}
+
+static const struct form {
+    bool is_json, has_middles;
+    int (*read)(const struct etcd_kv *kv, struct parts *p, json_t *value, struct err *e);
+} forms[] = {
+    [IMPORT_SKYDNS] = {true, true, read_skydns},
+    [IMPORT_ENDPOINTS] = {true, false, read_endpoint},
+    [IMPORT_PLAIN] = {false, false, read_plain},
+};
+
+int import_read(const struct import_source *s, const struct description_limits *limits, const struct etcd_kv *kv,
+                struct import_instance *out, struct err *e)
+{
+    const struct form *form = &forms[s->form];
+    struct parts p = {.in = {.n_tags = 0}};
+    /* etcd's word is not enough */
+    bool is_ours = kv->key_len >= s->from_len && memcmp(kv->key, s->from, s->from_len) == 0;
+    if (!is_ours || (s->is_name && kv->key_len > s->from_len && kv->key[s->from_len] != '/'))
+        return err_set(e, ERR_NOTFOUND, "it is another name");
+    const char *name = kv->key + (s->is_name ? 0 : s->from_len), *end = kv->key + kv->key_len;
+    const char *slash = memchr(name, '/', (size_t)(end - name));
+    const char *rest = slash != NULL ? slash + 1 : end;
+    if (is_own(rest, end))
+        return err_set(e, ERR_NOTFOUND, "an export wrote it");
+    int rc = take_service(name, (size_t)((slash != NULL ? slash : end) - name), out, e);
+    if (rc != 0)
+        return rc;
+    take_id(rest, (size_t)(end - rest), &p);
+    memcpy(p.mark, kv->key, s->is_marked ? kv->key_len : 0);
+    add_meta(&p, META_ETCD_KEY, p.mark);
+    if (form->has_middles)
+        take_middles(rest, (size_t)(end - rest), &p);
+    json_t *value = form->is_json ? json_loadb(kv->value, kv->value_len, 0, NULL) : NULL;
+    if (form->is_json && !json_is_object(value))
+        rc = err_set(e, ERR_BADARG, "\"%.*s\": a JSON object is expected", kv->value_len < 60 ? (int)kv->value_len : 60,
+                     kv->value);
+    p.in.meta = p.meta;
+    if (rc == 0)
+        rc = form->read(kv, &p, value, e);
+    if (rc == 0)
+        rc = description_new(&p.in, limits, &out->desc, e);
+    json_decref(value);
+    return rc;
+}
+
+/* ── sources ── */
+
+/* `where` without slashes at its end, and one. */
+static struct import_source begin(const struct config_import *c, const char *where, size_t len, bool is_name)
+{
+    struct import_source s = {.form = c->form, .is_name = is_name};
+    while (!is_name && len > 0 && where[len - 1] == '/')
+        len--;
+    memcpy(s.from, where, len);
+    if (!is_name)
+        s.from[len++] = '/';
+    s.from_len = (uint16_t)len;
+    return s;
+}
+
+/* "/skydns/" and service.local: "/skydns/local/service/" */
+static void add_domain(struct import_source *s, const struct dns_name *domain)
+{
+    const uint8_t *labels[DNS_NAME_MAX];
+    size_t n = 0;
+    for (const uint8_t *at = domain->wire; *at != 0; at += 1 + *at)
+        labels[n++] = at;
+    while (n > 0) {
+        const uint8_t *label = labels[--n];
+        memcpy(s->from + s->from_len, label + 1, *label);
+        s->from_len = (uint16_t)(s->from_len + *label);
+        s->from[s->from_len++] = '/';
+    }
+}
+
+/* The sources of one element, or, without `out`, how many there are. */
+static size_t expand(const struct config_import *c, const struct dns_name *domains, size_t n_domains,
+                     struct import_source *out)
+{
+    size_t n = 0;
+    if (c->form == IMPORT_SKYDNS) {
+        for (; n < n_domains && out != NULL; n++) {
+            out[n] = begin(c, c->where, strlen(c->where), false);
+            add_domain(&out[n], &domains[n]);
+        }
+        return n_domains;
+    }
+    if (!c->is_names) {
+        if (out != NULL)
+            *out = begin(c, c->where, strlen(c->where), false);
+        return 1;
+    }
+    for (const char *name = c->where; *name != '\0'; n++) {
+        size_t len = strcspn(name, "|");
+        if (out != NULL)
+            out[n] = begin(c, name, len, true);
+        name += len + (name[len] == '|');
+    }
+    return n;
+}
+
+int import_sources(const struct config_import *imports, size_t n, const struct dns_name *domains, size_t n_domains,
+                   struct import_source **out, size_t *n_out)
+{
+    size_t total = 0, at = 0;
+    for (size_t i = 0; i < n; i++)
+        total += expand(&imports[i], domains, n_domains, NULL);
+    *out = calloc(total + 1, sizeof(**out));
+    if (*out == NULL)
+        return ERR_NOMEM;
+    for (size_t i = 0; i < n; i++)
+        at += expand(&imports[i], domains, n_domains, *out + at);
+    *n_out = total;
+    return 0;
+}

@@ -1,0 +1,109 @@
+/* The happy path is etcdsync/export.h's; here are the client, the log and how long keys outlive their writer. What can go
+ * wrong with etcd becomes a line of log, and nothing else. */
+#include "config.h" /* _GNU_SOURCE */
+
+#include "etcdsync/io/exports.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "base/log.h"
+#include "cluster/io/module.h"
+
+#define OUTLIVE_S 60 /* a restart, or the election of another leader, is no news to those who read */
+
+struct exports {
+    struct turn *turn;
+    struct node *node;
+    struct export *export;
+    char waits[ERR_TEXT_MAX]; /* why; "": it does not */
+};
+
+static void on_tell(void *arg, const char *why)
+{
+    struct exports *x = arg;
+    snprintf(x->waits, sizeof(x->waits), "%s", why != NULL ? why : "");
+    if (why != NULL)
+        log_event(LOG_LEVEL_WARN, "export_waits", "why", why, "now", "it is tried again", NULL);
+    else
+        log_event(LOG_LEVEL_INFO, "export_goes_on", NULL);
+}
+
+static void on_wake(void *arg)
+{
+    turn_wake(((struct exports *)arg)->turn);
+}
+
+static int make_export(struct exports *x, const struct imports_parts *parts)
+{
+    const struct config *c = parts->inputs->config;
+    const struct export_sink sink = {.arg = x, .tell = on_tell, .wake = on_wake};
+    uint32_t outlive_s = 2 * c->etcd.session_s; /* another leader comes when this one's session is over */
+    struct export_options o = {.ttl_s = outlive_s > OUTLIVE_S ? outlive_s : OUTLIVE_S, .seed = parts->seed};
+    struct import_source *sources;
+    int rc = import_sources(c->etcd.export, c->etcd.n_export, c->dns.domains, c->dns.n_domains, &sources, &o.n_sources);
+    if (rc == 0) {
+        o.sources = sources;
+        rc = export_new(&o, &sink, parts->registry, parts->etcd, &x->export);
+        free(sources);
+    }
+    return rc;
+}
+
+int exports_new(const struct imports_parts *parts, struct exports **out)
+{
+    *out = NULL;
+    if (parts->inputs->config->etcd.n_export == 0)
+        return 0;
+    struct exports *x = calloc(1, sizeof(*x));
+    if (x == NULL)
+        return ERR_NOMEM;
+    x->turn = parts->turn;
+    x->node = parts->node;
+    int rc = make_export(x, parts);
+    if (rc != 0) {
+        exports_free(x);
+        return rc;
+    }
+    *out = x;
+    return 0;
+}
+
+void exports_free(struct exports *x)
+{
+    if (x != NULL) {
+        export_free(x->export);
+        free(x);
+    }
+}
+
+void exports_change(struct exports *x, const struct effect *change)
+{
+    if (x != NULL)
+        export_change(x->export, change);
+}
+
+void exports_turn(struct exports *x, bool has_registry)
+{
+    if (x != NULL) {
+        bool is_writer = has_registry && (x->node == NULL || cluster_is_leader(node_cluster(x->node)));
+        export_turn(x->export, is_writer, turn_time(x->turn)->mono_ms);
+    }
+}
+
+uint64_t exports_next_ms(const struct exports *x)
+{
+    return x != NULL ? export_next_ms(x->export) : UINT64_MAX;
+}
+
+const char *exports_waits(const struct exports *x)
+{
+    return x != NULL ? x->waits : "";
+}
+
+void exports_counts(const struct exports *x, struct export_counts *out)
+{
+    *out = (struct export_counts){.keys = 0};
+    if (x != NULL)
+        export_counts(x->export, out);
+}

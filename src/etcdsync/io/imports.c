@@ -1,0 +1,189 @@
+/* The happy path: a key appears, its instance is placed and answered at the end of the same turn; nothing of it is in
+ * the store, because etcd has it. What can go wrong is import.h's business; here it becomes a line of log. */
+#include "config.h" /* _GNU_SOURCE */
+
+#include "etcdsync/io/imports_private.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/log.h"
+
+#define PATIENCE_MS 5000 /* of a start */
+
+/* What is there at the start is no news: thousands of lines of log, and changes that nobody follows yet. */
+static void carry_out(struct imports *m)
+{
+    for (size_t i = 0; i < m->effects.n; i++)
+        if (m->patient_ms != 0 && m->effects.items[i].type == EFFECT_CHANGE)
+            m->effects.items[i].u.change.is_quiet = true;
+    core_effects(m->parts.core, &m->effects, m->time);
+    effects_clear(&m->effects);
+}
+
+/* Whether a file or a key came first, it has the instance. */
+static const char *origin_of(const struct registry *r, const char *service, const char *id, bool is_key)
+{
+    const struct instance *there = registry_find(r, service, id);
+    const char *origin = there != NULL ? registry_file(r, there) : NULL;
+    return origin != NULL && (strncmp(origin, IMPORT_ORIGIN, strlen(IMPORT_ORIGIN)) == 0) == is_key ? origin : NULL;
+}
+
+const char *imports_key(const struct registry *r, const char *service, const char *id)
+{
+    return origin_of(r, service, id, true);
+}
+
+/* While another process has the registry nothing changes in this one. What is refused as if memory had run out comes
+ * again soon. */
+static int on_place(void *arg, const struct import_instance *i, const char *key, struct err *e)
+{
+    struct imports *m = arg;
+    if (!m->has_registry)
+        return ERR_NOMEM;
+    char origin[sizeof(IMPORT_ORIGIN) + IMPORT_KEY_MAX];
+    const char *file = origin_of(m->parts.registry, i->service, i->desc->id, false);
+    if (file != NULL) {
+        return err_set(e, ERR_BADARG, "instance \"%s\" of service \"%s\" is defined by %.128s, too", i->desc->id,
+                       i->service, file);
+    }
+    snprintf(origin, sizeof(origin), IMPORT_ORIGIN "%s", key);
+    int rc = registry_place(m->parts.registry, i->service, i->desc, origin, m->time->now_ms, &m->effects, e);
+    carry_out(m);
+    return rc;
+}
+
+static int on_take(void *arg, const struct import_instance *i)
+{
+    struct imports *m = arg;
+    if (!m->has_registry)
+        return ERR_NOMEM;
+    int rc = registry_unplace(m->parts.registry, i->service, i->desc->id, m->time->now_ms, &m->effects);
+    carry_out(m);
+    core_forget(m->parts.core, i->service, i->desc->id);
+    return rc;
+}
+
+static void on_tell(void *arg, const char *key, const char *why)
+{
+    struct imports *m = arg;
+    if (key != NULL) {
+        log_event(LOG_LEVEL_WARN, "import_skipped", "key", key, "why", why, NULL);
+        return;
+    }
+    snprintf(m->waits, sizeof(m->waits), "%s", why != NULL ? why : "");
+    if (why != NULL) {
+        log_event(LOG_LEVEL_WARN, "import_waits", "why", why, "now",
+                  m->is_complete ? "what was imported stays as it is" : "it is tried again", NULL);
+    } else {
+        log_event(LOG_LEVEL_INFO, "import_goes_on", NULL);
+    }
+}
+
+static void on_wake(void *arg)
+{
+    turn_wake(((struct imports *)arg)->parts.turn);
+}
+
+static int make_import(struct imports *m)
+{
+    const struct config *c = m->parts.inputs->config;
+    bool is_shared = m->parts.node != NULL;
+    const struct import_sink sink = {.arg = m,
+                                     .place = is_shared ? imports_want : on_place,
+                                     .take = is_shared ? imports_take : on_take,
+                                     .tell = on_tell,
+                                     .wake = on_wake};
+    struct import_options o = {.limits = c->registry.options.limits, .seed = m->parts.seed};
+    struct import_source *sources;
+    int rc = import_sources(c->etcd.import, c->etcd.n_import, c->dns.domains, c->dns.n_domains, &sources, &o.n_sources);
+    for (size_t i = 0; rc == 0 && i < o.n_sources; i++)
+        sources[i].is_marked = is_shared;
+    if (rc == 0) {
+        o.sources = sources;
+        rc = import_new(&o, &sink, m->parts.etcd, &m->import);
+        free(sources);
+    }
+    return rc;
+}
+
+int imports_new(const struct imports_parts *parts, struct imports **out)
+{
+    *out = NULL;
+    if (parts->inputs->config->etcd.n_import == 0)
+        return 0;
+    struct imports *m = calloc(1, sizeof(*m));
+    if (m == NULL)
+        return ERR_NOMEM;
+    m->parts = *parts;
+    m->time = turn_time(parts->turn);
+    m->patient_ms = parts->node == NULL ? m->time->mono_ms + PATIENCE_MS : 0; /* a cluster's registry has them */
+    m->look_ms = UINT64_MAX;
+    list_init(&m->due);
+    effects_init(&m->effects);
+    int rc = make_import(m);
+    if (rc != 0) {
+        imports_free(m);
+        return rc;
+    }
+    *out = m;
+    return 0;
+}
+
+void imports_free(struct imports *m)
+{
+    if (m != NULL) {
+        import_free(m->import);
+        imports_lead_end(m);
+        effects_fini(&m->effects);
+        free(m);
+    }
+}
+
+void imports_turn(struct imports *m, bool has_registry)
+{
+    struct import_counts now;
+    if (m == NULL)
+        return;
+    m->has_registry = has_registry;
+    import_turn(m->import, m->time->mono_ms);
+    import_counts(m->import, &now);
+    if (now.is_complete && !m->is_complete) {
+        m->is_complete = true;
+        log_event(LOG_LEVEL_INFO, "imported", "keys", LOG_NUM((long long)now.keys), "instances",
+                  LOG_NUM((long long)now.instances), NULL);
+    }
+    if (m->parts.node != NULL) {
+        imports_lead(m);
+    } else if (m->patient_ms != 0 && (now.is_complete || m->time->mono_ms >= m->patient_ms)) {
+        m->patient_ms = 0;
+        m->parts.ready(m->parts.arg, now.is_complete);
+    }
+}
+
+uint64_t imports_next_ms(const struct imports *m)
+{
+    if (m == NULL)
+        return UINT64_MAX;
+    uint64_t next_ms = import_next_ms(m->import);
+    uint64_t own_ms = m->parts.node != NULL ? imports_lead_ms(m) : m->patient_ms != 0 ? m->patient_ms : UINT64_MAX;
+    return own_ms < next_ms ? own_ms : next_ms;
+}
+
+bool imports_is_ready(const struct imports *m)
+{
+    return m == NULL || m->patient_ms == 0;
+}
+
+const char *imports_waits(const struct imports *m)
+{
+    return m != NULL ? m->waits : "";
+}
+
+void imports_counts(const struct imports *m, struct import_counts *out)
+{
+    *out = (struct import_counts){.keys = 0};
+    if (m != NULL)
+        import_counts(m->import, out);
+}

@@ -1,0 +1,148 @@
+/* What is imported, in the registry that a cluster shares. Every node follows the keys; the leader registers what they
+ * say, as anybody would, so that the instances are checked, shared out and answered like all others. Each says in its
+ * metadata which key it is.
+ *
+ * The happy path: a key changes, its instance is due, and at the end of the turn what the key says is compared with
+ * what is registered: one of REGISTER, DEREGISTER and nothing follows.
+ *
+ * What can go wrong: this node becomes the leader late, a request is refused, somebody deregisters an instance whose
+ * key is there. All of it ends in another comparison. Who has registered the same id without a key keeps it. */
+#include "config.h" /* _GNU_SOURCE */
+
+#include "etcdsync/io/imports_private.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/log.h"
+#include "cluster/io/module.h"
+
+#define AGAIN_MS 5000    /* after a request was refused */
+#define TELL_MS  3600000 /* between two lines of log about that */
+
+struct due {
+    struct list link;
+    char service[SERVICE_NAME_MAX + 1], id[INSTANCE_ID_MAX + 1];
+};
+
+static int add_due(struct imports *m, const char *service, const char *id)
+{
+    struct due *d = malloc(sizeof(*d));
+    if (d == NULL)
+        return ERR_NOMEM;
+    strcpy(d->service, service); /* both are names that were checked */
+    strcpy(d->id, id);
+    list_push(&m->due, &d->link);
+    turn_wake(m->parts.turn);
+    return 0;
+}
+
+int imports_take(void *arg, const struct import_instance *i)
+{
+    struct imports *m = arg;
+    return m->is_leader ? add_due(m, i->service, i->desc->id) : 0;
+}
+
+int imports_want(void *arg, const struct import_instance *i, const char *key, struct err *e)
+{
+    return imports_take(arg, i);
+}
+
+/* ── one instance ── */
+
+static void settle(struct imports *m, const struct due *d)
+{
+    const struct import_instance *wanted = import_find(m->import, d->service, d->id);
+    const struct instance *there = registry_find(m->parts.registry, d->service, d->id);
+    struct event ev = {.request = REQUEST_IMPORT, .service = d->service, .id = d->id};
+    if (there != NULL && !description_is_imported(there->desc))
+        return;
+    if (wanted != NULL && (there == NULL || !description_is_same(there->desc, wanted->desc))) {
+        ev.type = EVENT_REGISTER;
+        ev.u.reg.desc = wanted->desc;
+        ev.u.reg.is_imported = true;
+        core_event(m->parts.core, &ev, m->time);
+    } else if (wanted == NULL && there != NULL) {
+        ev.type = EVENT_DEREGISTER;
+        core_event(m->parts.core, &ev, m->time);
+    }
+}
+
+void imports_reply(struct imports *m, const struct effect *reply)
+{
+    const char *why = reply->u.reply.text;
+    if (reply->u.reply.code == 0)
+        return;
+    if (m->time->mono_ms >= m->tell_ms) { /* what is wrong with one is wrong with many, each time */
+        m->tell_ms = m->time->mono_ms + TELL_MS;
+        log_event(LOG_LEVEL_WARN, "import_refused", "why", why, "now", "it is tried again", NULL);
+    }
+    m->look_ms = m->time->mono_ms + AGAIN_MS;
+}
+
+void imports_change(struct imports *m, const struct effect *change)
+{
+    const struct description *old = change->u.change.old_desc;
+    if (m == NULL || !m->is_leader || old == NULL || old == change->u.change.new_desc)
+        return;
+    const char *service = change->u.change.service->name;
+    if (import_find(m->import, service, old->id) != NULL && add_due(m, service, old->id) != 0)
+        m->look_ms = m->time->mono_ms + AGAIN_MS;
+}
+
+/* ── all of them ── */
+
+/* Those whose keys have gone while nobody led. */
+static int look_for_orphans(struct imports *m)
+{
+    int rc = 0;
+    for (struct service *s = registry_each(m->parts.registry, NULL); s != NULL;
+         s = registry_each(m->parts.registry, s)) {
+        for (struct list *at = s->ordered.next; at != &s->ordered && rc == 0; at = at->next) {
+            const struct instance *i = CONTAINER_OF(at, struct instance, link);
+            if (description_is_imported(i->desc) && import_find(m->import, s->name, i->desc->id) == NULL)
+                rc = add_due(m, s->name, i->desc->id);
+        }
+    }
+    return rc;
+}
+
+static int look(struct imports *m)
+{
+    int rc = look_for_orphans(m);
+    for (const struct import_instance *i = import_each(m->import, NULL); i != NULL && rc == 0;
+         i = import_each(m->import, i))
+        rc = add_due(m, i->service, i->desc->id);
+    return rc;
+}
+
+void imports_lead(struct imports *m)
+{
+    struct import_counts now;
+    import_counts(m->import, &now);
+    bool is_leader = now.is_complete && m->has_registry && cluster_is_leader(node_cluster(m->parts.node));
+    if (is_leader && (!m->is_leader || m->time->mono_ms >= m->look_ms))
+        m->look_ms = look(m) == 0 ? UINT64_MAX : m->time->mono_ms + AGAIN_MS;
+    m->is_leader = is_leader;
+    while (!list_is_empty(&m->due) && !(is_leader && core_is_full(m->parts.core))) {
+        struct due *d = CONTAINER_OF(m->due.next, struct due, link);
+        if (is_leader)
+            settle(m, d);
+        list_remove(&d->link);
+        free(d);
+    }
+}
+
+uint64_t imports_lead_ms(const struct imports *m)
+{
+    return !list_is_empty(&m->due) ? 0 : m->is_leader ? m->look_ms : UINT64_MAX;
+}
+
+void imports_lead_end(struct imports *m)
+{
+    while (!list_is_empty(&m->due)) {
+        struct due *d = CONTAINER_OF(m->due.next, struct due, link);
+        list_remove(&d->link);
+        free(d);
+    }
+}

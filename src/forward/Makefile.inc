@@ -1,0 +1,23 @@
+noinst_LIBRARIES += libforward.a
+libforward_a_SOURCES = \
+	src/forward/cache.c \
+	src/forward/cache.h \
+	src/forward/failover.c \
+	src/forward/forward.c \
+	src/forward/forward.h \
+	src/forward/loop.c \
+	src/forward/private.h \
+	src/forward/rename.c \
+	src/forward/rename.h \
+	src/forward/retry.c \
+	src/forward/upstream.c \
+	src/forward/wire.c \
+	src/forward/wire.h
+
+noinst_LIBRARIES += libforward_io.a
+libforward_io_a_SOURCES = \
+	src/forward/io/metrics.c \
+	src/forward/io/module.c \
+	src/forward/io/module.h \
+	src/forward/io/transport.c \
+	src/forward/io/transport.h

@@ -1,0 +1,315 @@
+/* Keeps packets as they came, with the places of their TTLs: a hit is one copy and as many small writes as there are
+ * records.
+ *
+ *     entry │ key: flags, type, folded name │ packet │ places of TTLs │
+ *
+ * The whole answer lives as long as its shortest TTL. What is not kept: truncated answers, failures, a TTL of 0,
+ * answers without what was asked for and without the SOA that says for how long (RFC 2308 section 5), also where a
+ * CNAME leads there, and what cannot be read to its end.
+ *
+ * Of a failure only the fact is kept, for a second: a storm of questions for a name that fails is one query a second.
+ * These facts have a table of their own, so that none of them takes the place of an answer. What fails over TCP may do
+ * well over UDP, as where port 53 is blocked for TCP: a failure counts only for those who come the same way.
+ *
+ * After its time an entry may stay to be given when no upstream answers (RFC 8767): with a TTL of 30 s, and EDE 3. */
+#include "forward/cache.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/hash.h"
+#include "base/list.h"
+#include "base/map.h"
+#include "dns/wire.h"
+
+#define TTL_MAX_S      86400 /* RFC 8767 section 4: a week at most */
+#define NEGATIVE_MAX_S 3600  /* RFC 2308 section 5: three hours at most */
+#define STALE_TTL_S    30    /* RFC 8767 section 4 */
+#define STALE_RETRY_MS 30000 /* section 5, failure recheck timer */
+#define FAILED_MS      1000  /* RFC 9520 section 3.2: at least */
+#define FAILURES       1024  /* a later one with the same place takes it */
+#define RECORDS_MAX    4096  /* of a packet that is kept */
+#define HOT_HITS       3     /* since it came: then another one is got in time */
+#define ENDING         10    /* that is, when a tenth of its time is left */
+#define MALLOC_BYTES   16    /* beside each block */
+#define KEY_FIXED      8
+#define KEY_MAX        (KEY_FIXED + DNS_NAME_MAX)
+#define EDE_LEN        6
+
+struct entry {
+    struct map_node node;
+    struct list link; /* in c->used, the one that was asked for last at the end */
+    uint64_t came_ms, end_ms;
+    uint64_t failed_ms[2]; /* when it was last tried to get another one, by UDP and TCP; 0: that did not fail */
+    uint32_t hits;
+    uint16_t len, n_ttls, opt_at; /* opt_at: 0: there is none, or it is not the last record */
+    uint16_t key_len;
+    uint8_t bytes[];
+};
+
+struct failure {
+    uint64_t hash; /* of a key and the transport: with 64 bits nobody meets another one's */
+    uint64_t end_ms;
+    uint16_t rcode;
+};
+
+struct forward_cache {
+    struct failure failures[FAILURES]; /* by hash */
+    struct map entries;
+    struct list used;
+    uint64_t key, stale_ms;
+    size_t bytes, bytes_max;
+};
+
+/* ── keys ── */
+
+struct cache_key {
+    uint64_t hash;
+    uint16_t len;
+    uint8_t bytes[KEY_MAX];
+};
+
+static void key_make(const struct forward_cache *c, const struct forward_query *q, struct cache_key *key)
+{
+    size_t name_len = forward_query_name_len(q);
+    bool has_opt = q->len > q->end;
+    memcpy(key->bytes, q->bytes + 2, 2);
+    memcpy(key->bytes + 2, q->bytes + q->end - 4, 4);
+    key->bytes[6] = has_opt;
+    key->bytes[7] = has_opt ? q->bytes[q->end + 7] : 0; /* DO */
+    memcpy(key->bytes + KEY_FIXED, q->bytes + DNS_HEADER_LEN, name_len);
+    key->len = (uint16_t)(KEY_FIXED + name_len);
+    key->hash = hash_bytes(key->bytes, key->len, c->key);
+}
+
+static struct entry *entry_find(const struct forward_cache *c, const struct forward_query *q, struct cache_key *key)
+{
+    key_make(c, q, key);
+    for (struct map_node *n = map_first(&c->entries, key->hash); n != NULL; n = map_next(n)) {
+        struct entry *e = CONTAINER_OF(n, struct entry, node);
+        if (e->key_len == key->len && memcmp(e->bytes, key->bytes, key->len) == 0)
+            return e;
+    }
+    return NULL;
+}
+
+static uint64_t failure_hash(const struct forward_query *q, const struct cache_key *key)
+{
+    return key->hash + q->is_tcp;
+}
+
+/* ── entries ── */
+
+static size_t size_of(const struct entry *e)
+{
+    return sizeof(*e) + e->key_len + e->len + (size_t)e->n_ttls * 2 + MALLOC_BYTES;
+}
+
+static void entry_drop(struct forward_cache *c, struct entry *e)
+{
+    c->bytes -= size_of(e);
+    map_remove(&c->entries, &e->node);
+    list_remove(&e->link);
+    free(e);
+}
+
+static void make_room(struct forward_cache *c, size_t bytes)
+{
+    while (!list_is_empty(&c->used) && c->bytes + bytes > c->bytes_max)
+        entry_drop(c, CONTAINER_OF(c->used.next, struct entry, link));
+}
+
+/* ── reading an answer ── */
+
+struct reading {
+    uint32_t ttl_s;      /* the shortest */
+    uint32_t soa_ttl_s;  /* of the SOA that denies something, RFC 2308 section 5 */
+    uint16_t soa_ttl_at; /* 0: there is none */
+    uint16_t n_ttls, opt_at;
+    uint16_t type; /* of the record that was read last */
+    uint16_t ttls[RECORDS_MAX];
+};
+
+/* Minimum of an SOA's RDATA, which ends with it. */
+static uint32_t soa_minimum(const uint8_t *rdata, uint16_t len)
+{
+    return len >= 22 ? wire_get32(rdata + len - 4) : 0;
+}
+
+static bool read_record(struct reading *g, const uint8_t *packet, struct wire_reader *r, bool is_authority)
+{
+    size_t at = (size_t)(r->at - packet);
+    const uint8_t *rdata, *fixed = wire_take_record(r, &rdata);
+    if (fixed == NULL)
+        return false;
+    uint16_t type = g->type = wire_get16(fixed), len = wire_get16(fixed + 8);
+    g->opt_at = type == DNS_OPT ? (uint16_t)at : 0;
+    if (type == DNS_OPT)
+        return true;
+    uint32_t ttl_s = wire_get32(fixed + 4);
+    ttl_s = ttl_s <= INT32_MAX ? ttl_s : 0; /* RFC 2181 section 8 */
+    if (is_authority && type == DNS_SOA) {
+        uint32_t minimum_s = soa_minimum(rdata, len);
+        ttl_s = ttl_s < minimum_s ? ttl_s : minimum_s;
+        ttl_s = ttl_s < NEGATIVE_MAX_S ? ttl_s : NEGATIVE_MAX_S;
+        g->soa_ttl_s = ttl_s;
+        g->soa_ttl_at = (uint16_t)(fixed + 4 - packet);
+    }
+    g->ttl_s = ttl_s < g->ttl_s ? ttl_s : g->ttl_s;
+    g->ttls[g->n_ttls++] = (uint16_t)(fixed + 4 - packet);
+    return true;
+}
+
+/* False: it is not to be kept. */
+static bool read_answer(struct reading *g, const struct forward_query *q, const uint8_t *packet, size_t len)
+{
+    uint16_t flags = wire_get16(packet + 2), rcode = flags & DNS_RCODE_MASK;
+    uint32_t n_answers = wire_get16(packet + 6), n_authority = wire_get16(packet + 8);
+    uint32_t n = n_answers + n_authority + wire_get16(packet + 10);
+    if (len > UINT16_MAX || (flags & DNS_TC) != 0 || (rcode != DNS_NOERROR && rcode != DNS_NXDOMAIN) || n > RECORDS_MAX)
+        return false;
+    g->ttl_s = TTL_MAX_S;
+    g->n_ttls = g->opt_at = g->soa_ttl_at = 0;
+    struct wire_reader r = wire_reader(packet + q->end, len - q->end);
+    uint16_t asked = wire_get16(q->bytes + q->end - 4);
+    bool is_negative = true;
+    for (uint32_t i = 0; i < n; i++) {
+        if (!read_record(g, packet, &r, i >= n_answers && i < n_answers + n_authority))
+            return false;
+        is_negative &= i >= n_answers || (g->type != asked && asked != DNS_ANY);
+    }
+    is_negative |= rcode == DNS_NXDOMAIN;
+    return r.at == r.end && g->ttl_s > 0 && (g->soa_ttl_at != 0 || !is_negative);
+}
+
+void forward_cache_put(struct forward_cache *c, const struct forward_query *q, const uint8_t *packet, size_t len,
+                       uint64_t now_ms)
+{
+    struct reading g;
+    struct cache_key key;
+    if (c->bytes_max == 0 || !read_answer(&g, q, packet, len))
+        return;
+    struct entry *old = entry_find(c, q, &key);
+    if (old != NULL)
+        entry_drop(c, old);
+    struct entry head = {.came_ms = now_ms,
+                         .end_ms = now_ms + (uint64_t)g.ttl_s * 1000,
+                         .len = (uint16_t)len,
+                         .n_ttls = g.n_ttls,
+                         .opt_at = g.opt_at,
+                         .key_len = key.len};
+    size_t bytes = size_of(&head);
+    struct entry *e = bytes <= c->bytes_max / 8 ? malloc(bytes - MALLOC_BYTES) : NULL;
+    if (e == NULL)
+        return;
+    make_room(c, bytes);
+    *e = head;
+    memcpy(e->bytes, key.bytes, key.len);
+    memcpy(e->bytes + key.len, packet, len);
+    memcpy(e->bytes + key.len + len, g.ttls, (size_t)g.n_ttls * 2);
+    if (g.soa_ttl_at != 0)
+        wire_put32(e->bytes + key.len + g.soa_ttl_at, g.soa_ttl_s);
+    c->bytes += bytes;
+    list_push(&c->used, &e->link);
+    map_insert(&c->entries, &e->node, key.hash);
+}
+
+/* ── answering ── */
+
+static size_t write_stale_ede(const struct entry *e, uint8_t *out)
+{
+    uint8_t *rdlen = out + e->opt_at + 1 + 8;
+    struct wire_writer w = wire_writer(out + e->len, EDE_LEN);
+    wire_put16(rdlen, (uint16_t)(wire_get16(rdlen) + EDE_LEN));
+    wire_write_u16(&w, DNS_OPTION_EDE);
+    wire_write_u16(&w, 2);
+    wire_write_u16(&w, EDE_STALE);
+    return e->len + EDE_LEN;
+}
+
+static size_t write_answer(const struct entry *e, uint64_t now_ms, uint8_t *out, size_t cap)
+{
+    const uint8_t *packet = e->bytes + e->key_len, *ttls = packet + e->len;
+    bool is_stale = now_ms >= e->end_ms;
+    uint32_t age_s = (uint32_t)((now_ms - e->came_ms) / 1000);
+    memcpy(out, packet, e->len);
+    wire_put16(out, 0);
+    out[2] &= (uint8_t) ~(DNS_AA >> 8); /* whoever said so, it was a while ago */
+    for (size_t i = 0; i < e->n_ttls; i++) {
+        uint16_t at;
+        memcpy(&at, ttls + i * 2, sizeof(at));
+        wire_put32(out + at, is_stale ? STALE_TTL_S : wire_get32(out + at) - age_s);
+    }
+    return is_stale && e->opt_at != 0 && e->len + (size_t)EDE_LEN <= cap ? write_stale_ede(e, out) : e->len;
+}
+
+size_t forward_cache_get(struct forward_cache *c, const struct forward_query *q, uint64_t now_ms, uint8_t *out,
+                         size_t cap, struct forward_cached *how)
+{
+    struct cache_key key;
+    struct entry *e = entry_find(c, q, &key);
+    uint64_t hash = failure_hash(q, &key);
+    const struct failure *failure = &c->failures[hash % FAILURES];
+    *how = (struct forward_cached){.is_stale = e != NULL && now_ms >= e->end_ms,
+                                   .failed = failure->hash == hash && now_ms < failure->end_ms ? failure->rcode : 0};
+    if (e == NULL)
+        return 0;
+    uint64_t failed_ms = e->failed_ms[q->is_tcp];
+    if (how->is_stale && (now_ms >= e->end_ms + c->stale_ms || failed_ms == 0 || now_ms - failed_ms >= STALE_RETRY_MS))
+        return 0;
+    list_remove(&e->link);
+    list_push(&c->used, &e->link);
+    e->hits++;
+    how->is_ending = !how->is_stale && e->hits >= HOT_HITS && (e->end_ms - now_ms) * ENDING < e->end_ms - e->came_ms;
+    e->hits = how->is_ending ? 0 : e->hits; /* another try takes as many */
+    return e->len <= cap ? write_answer(e, now_ms, out, cap) : e->len;
+}
+
+bool forward_cache_has_stale(const struct forward_cache *c, const struct forward_query *q, uint64_t now_ms)
+{
+    struct cache_key key;
+    const struct entry *e = c->stale_ms != 0 && c->bytes != 0 ? entry_find(c, q, &key) : NULL;
+    return e != NULL && now_ms < e->end_ms + c->stale_ms;
+}
+
+void forward_cache_failed(struct forward_cache *c, const struct forward_query *q, uint16_t rcode, uint64_t now_ms)
+{
+    struct cache_key key;
+    struct entry *e = entry_find(c, q, &key);
+    if (e != NULL)
+        e->failed_ms[q->is_tcp] = now_ms;
+    uint64_t hash = failure_hash(q, &key);
+    c->failures[hash % FAILURES] = (struct failure){.hash = hash, .end_ms = now_ms + FAILED_MS, .rcode = rcode};
+}
+
+/* ── life ── */
+
+struct forward_cache *forward_cache_new(uint64_t key)
+{
+    struct forward_cache *c = calloc(1, sizeof(*c));
+    if (c == NULL || map_init(&c->entries) != 0) {
+        free(c);
+        return NULL;
+    }
+    list_init(&c->used);
+    c->key = key;
+    return c;
+}
+
+void forward_cache_reset(struct forward_cache *c, size_t bytes, uint64_t stale_ms)
+{
+    while (!list_is_empty(&c->used))
+        entry_drop(c, CONTAINER_OF(c->used.next, struct entry, link));
+    memset(c->failures, 0, sizeof(c->failures));
+    c->bytes_max = bytes;
+    c->stale_ms = stale_ms;
+}
+
+void forward_cache_free(struct forward_cache *c)
+{
+    if (c == NULL)
+        return;
+    forward_cache_reset(c, 0, 0);
+    map_fini(&c->entries);
+    free(c);
+}

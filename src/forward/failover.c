@@ -1,0 +1,202 @@
+/* Names of ours that nobody here can serve: the clusters that may have somebody are asked one after the other, for the
+ * same name in the part of our domain that is theirs.
+ *
+ *     web.service.local ──► web.dc2.service.local ──► nobody ──► web.dc3.service.local ──► 10.3.0.1
+ *          ▲                                                                                  │
+ *          └──────────────── the owner is the name that was asked for ◄───────────────────────┘
+ *
+ * Each of these is an ordinary question with its place in the cache, so that all who ask are one query. Names that
+ * records lead to stay what they are: they are found by way of us, too.
+ *
+ * What can go wrong: a cluster is silent. Who waits then waits for a second, once: after that it is passed over, and
+ * only questions that nobody waits for find out that it is back. If none has anybody, the answer is our own, with a
+ * word about who was asked. */
+#include "forward/private.h"
+
+#include <stdio.h>
+#include <string.h>
+
+#include "dns/wire.h"
+#include "forward/rename.h"
+
+#define PROBE_MS     1000  /* a cluster that is silent is asked so often whether it is back */
+#define FORGIVEN_MS  30000 /* who has not been asked for so long may have been back for long */
+#define REASON_FIXED 6     /* code, length, info code */
+#define REASON_MAX   300   /* with the names of some clusters */
+
+static const struct forward_route *cluster(const struct forward *f, const struct forward_failover *o, size_t i)
+{
+    for (size_t k = 0; k < f->o.n_routes; k++)
+        if (f->o.routes[k].number == o->where.clusters[i] && f->o.routes[k].is_cluster)
+            return &f->o.routes[k];
+    return NULL;
+}
+
+static bool has_next(const struct forward_failover *o)
+{
+    return o->n_asked < FAILOVER_MAX && o->where.clusters[o->n_asked] != 0;
+}
+
+/* "dc2.service.local", without the final dot. */
+static char *text_of(const struct forward_route *r, char out[DNS_NAME_TEXT_MAX])
+{
+    dns_name_text(r->domain.wire, out);
+    out[strlen(out) - 1] = '\0';
+    return out;
+}
+
+struct reason { /* an EDE */
+    size_t len;
+    uint8_t bytes[REASON_MAX];
+};
+
+static void reason_add(struct reason *r, const char *before, const char *text, const char *behind)
+{
+    size_t room = sizeof(r->bytes) - r->len;
+    int n = snprintf((char *)r->bytes + r->len, room, "%s%s%s", before, text, behind);
+    if ((size_t)n >= room)
+        return; /* some names less */
+    r->len += (size_t)n;
+    wire_put16(r->bytes + 2, (uint16_t)(r->len - 4));
+}
+
+static void reason_begin(struct reason *r, const char *text)
+{
+    r->len = REASON_FIXED;
+    wire_put16(r->bytes, DNS_OPTION_EDE);
+    wire_put16(r->bytes + 4, EDE_OTHER);
+    reason_add(r, text, "", "");
+}
+
+/* For who comes at the wrong moment: a client that gets TC asks again at once. */
+static size_t answer_again(struct forward *f, const struct forward_failover *o)
+{
+    struct forward_status status = {.flags = FORWARD_TRUNCATED, .ede = -1};
+    if (o->query.is_tcp)
+        status = (struct forward_status){.rcode = DNS_SERVFAIL, .ede = EDE_NOT_READY};
+    return forward_write_status(&o->query, &status, f->copy);
+}
+
+/* What this server has itself, which is nobody, unless somebody came meanwhile: that answer may not be built yet. A
+ * name that is known in another cluster is not denied: who hears that there is no such name does not ask for its other
+ * types. */
+static size_t answer_ourselves(struct forward *f, const struct forward_waiter *w, const struct reason *why)
+{
+    const struct forward_failover *o = &f->failovers[w - f->waiters];
+    memcpy(f->copy, o->query.bytes, o->query.len);
+    f->copy[2] &= (uint8_t) ~(DNS_RD >> 8);
+    size_t len = f->hooks.answer(f->hooks.arg, f->copy, o->query.len, sizeof(f->copy), o->query.is_tcp);
+    if (len == 0)
+        return answer_again(f, o);
+    if (o->is_known && (f->copy[3] & DNS_RCODE_MASK) == DNS_NXDOMAIN)
+        f->copy[3] &= (uint8_t)~DNS_RCODE_MASK;
+    bool has_somebody = wire_get16(f->copy + 6) > 0 && forward_ede(f->copy, len) < 0;
+    if (has_somebody || len > w->limit)
+        return len;
+    return forward_add_option(f->copy, len, w->limit, why->bytes, why->len);
+}
+
+static size_t answer_nobody(struct forward *f, const struct forward_waiter *w)
+{
+    const struct forward_failover *o = &f->failovers[w - f->waiters];
+    struct reason why;
+    char name[DNS_NAME_TEXT_MAX];
+    reason_begin(&why, "nobody there either:");
+    for (size_t i = 0; i < o->n_asked; i++) {
+        const struct forward_route *r = cluster(f, o, i);
+        if (r != NULL)
+            reason_add(&why, " ", text_of(r, name), (o->unheard >> i & 1) != 0 ? " (no answer)" : "");
+    }
+    return answer_ourselves(f, w, &why);
+}
+
+/* Theirs, for the name that was asked for here; the reason has its place before addresses that the client can ask
+ * for. */
+static size_t answer_theirs(struct forward *f, const struct forward_waiter *w, const struct forward_route *r,
+                            const struct reason *why, const uint8_t *packet, size_t len)
+{
+    const struct forward_failover *o = &f->failovers[w - f->waiters];
+    struct forward_query theirs;
+    struct dns_name from, to;
+    if (!forward_query_move(&o->query, o->where.apex_len, &r->domain, &theirs))
+        return 0;
+    from.len = forward_query_name_len(&theirs);
+    to.len = forward_query_name_len(&o->query);
+    memcpy(from.wire, theirs.bytes + DNS_HEADER_LEN, from.len);
+    memcpy(to.wire, o->query.bytes + DNS_HEADER_LEN, to.len);
+    bool has_opt = o->query.len > o->query.end;
+    const struct forward_renaming renaming = {.from = &from,
+                                              .to = &to,
+                                              .is_whole = true,
+                                              .ttl_max_s = o->where.ttl_s,
+                                              .is_tcp = o->query.is_tcp,
+                                              .has_no_opt = !has_opt};
+    size_t n = forward_rename(&renaming, packet, len, f->copy, w->limit - (has_opt ? why->len : 0));
+    if (n > 0 && (f->copy[2] & DNS_TC >> 8) != 0)
+        n = forward_rename(&renaming, packet, len, f->copy, w->limit);
+    if (n == 0)
+        return 0;
+    f->copy[2] |= DNS_AA >> 8; /* as all names of ours */
+    forward_rename_turn(f->copy, n, f->hooks.draw(f->hooks.arg));
+    return forward_add_option(f->copy, n, w->limit, why->bytes, why->len);
+}
+
+size_t forward_failover_take(struct forward *f, const struct forward_waiter *w, const uint8_t *packet, size_t len)
+{
+    struct forward_failover *o = &f->failovers[w - f->waiters];
+    const struct forward_route *r = cluster(f, o, o->n_asked - 1U);
+    uint16_t rcode = packet[3] & DNS_RCODE_MASK;
+    struct reason why;
+    char name[DNS_NAME_TEXT_MAX];
+    if (o->is_void || r == NULL || (rcode != DNS_NOERROR && rcode != DNS_NXDOMAIN))
+        return 0;
+    o->unheard &= (uint8_t) ~(1U << (o->n_asked - 1U));
+    if (rcode == DNS_NXDOMAIN)
+        return 0;
+    o->is_known = true;
+    reason_begin(&why, "nobody here: answered by ");
+    reason_add(&why, "", text_of(r, name), "");
+    int ede = forward_ede(packet, len);
+    bool has_records = wire_get16(packet + 6) > 0;
+    if (!has_records && (packet[2] & DNS_TC >> 8) != 0)
+        return answer_again(f, o); /* it has more to say, or limits who asks */
+    if ((ede == EDE_OTHER || ede == EDE_NOT_READY) && !forward_has_records(packet, len))
+        return 0; /* it says that it serves nobody */
+    size_t n = has_records ? answer_theirs(f, w, r, &why, packet, len) : answer_ourselves(f, w, &why);
+    if (n > 0)
+        counter_add(&f->counters.rescued, 1);
+    return n;
+}
+
+size_t forward_failover_next(struct forward *f, struct forward_waiter *w, uint64_t now_ms)
+{
+    struct forward_failover *o = &f->failovers[w - f->waiters];
+    while (!o->is_void && has_next(o)) {
+        const struct forward_route *r = cluster(f, o, o->n_asked);
+        struct forward_query q;
+        struct forward_cached how;
+        o->unheard |= (uint8_t)(1U << o->n_asked++);
+        if (r == NULL || r->servers == 0 || !forward_query_move(&o->query, o->where.apex_len, &r->domain, &q))
+            continue;
+        forward_query_extend(&q); /* its reason is needed */
+        size_t len = forward_cache_get(f->cache, &q, now_ms, f->scratch, sizeof(f->scratch), &how);
+        size_t taken = len > 0 && !how.is_stale ? forward_failover_take(f, w, f->scratch, len) : 0;
+        if (how.is_ending)
+            forward_prefetch(f, &q, r, now_ms);
+        if (taken > 0)
+            return taken;
+        if (len > 0 || how.failed != 0)
+            continue;
+        uint64_t rest_ms = forward_servers_rest_ms(f, r->servers, now_ms);
+        if (rest_ms < FORGIVEN_MS && forward_servers_are_silent(f, r->servers, o->query.is_tcp)) {
+            if (rest_ms >= PROBE_MS)
+                forward_prefetch(f, &q, r, now_ms);
+            continue;
+        }
+        w->flight = forward_flight_get(f, &q, r, w->share, now_ms);
+        list_remove(&w->link);
+        list_push(&w->flight->waiters, &w->link);
+        return 0;
+    }
+    return o->is_void ? answer_again(f, o) : answer_nobody(f, w);
+}

@@ -1,0 +1,562 @@
+/* Questions and who waits for them. Memory is taken at the start, for as many as may wait at a time; those of a burst
+ * touch it first, and nothing is allocated for a question.
+ *
+ * Who asks for what is on its way already joins those who wait for it: a thousand clients with one question are one
+ * query. A client may wait for as many questions as are still free: alone it gets half of all, and there is always room
+ * for another one. What is too much is SERVFAIL at once, so that the client asks elsewhere. While more than half of all
+ * places are taken nobody keeps one for long: many clients together cannot fill them with names that nobody answers
+ * for. */
+#include "forward/private.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/hash.h"
+#include "base/must.h"
+#include "dns/wire.h"
+#include "forward/rename.h"
+
+#define CLUSTER_MS    1000 /* another cluster has its answers at hand */
+#define CROWDED_MS    1000 /* for a question then: most answers come in time */
+#define STALE_WAIT_MS 1800 /* RFC 8767 section 5: for a better answer than the old one that there is */
+#define TURN          8    /* flights whose time has come, in one go: names of ours do not wait for more */
+
+/* Questions fail within their time: timers are late by up to a tick. */
+#define EARLY_MS (2 * WHEEL_TICK_MS)
+
+const struct forward_counters *forward_counters(const struct forward *f)
+{
+    return &f->counters;
+}
+
+struct forward_health forward_health(const struct forward *f, size_t server)
+{
+    const struct forward_peer *p = &f->peers[server];
+    return (struct forward_health){.rtt_us = atomic_load_explicit(&p->rtt_us, memory_order_relaxed),
+                                   .silent = atomic_load_explicit(&p->silent, memory_order_relaxed),
+                                   .errors = atomic_load_explicit(&p->errors, memory_order_relaxed),
+                                   .rcode = atomic_load_explicit(&p->rcode, memory_order_relaxed),
+                                   .is_loop = ((forward_loops(f) & ~forward_helpful(f)) >> server & 1) != 0};
+}
+
+/* ── who waits ── */
+
+static struct forward_waiter *waiter_new(struct forward *f, uint16_t share)
+{
+    if (f->shares[share] >= f->n_waiters - f->n_busy)
+        return NULL;
+    struct forward_waiter *w = &f->waiters[f->n_used];
+    if (list_is_empty(&f->free_waiters)) {
+        f->n_used++;
+    } else {
+        w = CONTAINER_OF(f->free_waiters.next, struct forward_waiter, link);
+        list_remove(&w->link);
+    }
+    w->share = share;
+    w->flight = NULL;
+    list_init(&w->link);
+    f->shares[share]++;
+    f->n_busy++;
+    return w;
+}
+
+static void waiter_free(struct forward *f, struct forward_waiter *w)
+{
+    list_remove(&w->link);
+    f->shares[w->share]--;
+    f->n_busy--;
+    w->link.next = f->free_waiters.next; /* first out, so that few are ever touched */
+    w->link.prev = &f->free_waiters;
+    w->link.next->prev = w->link.prev->next = &w->link;
+}
+
+/* ── flights ── */
+
+static uint64_t flight_hash(const struct forward *f, const struct forward_query *q)
+{
+    return hash_bytes(q->bytes, q->len, f->key + q->is_tcp);
+}
+
+static struct forward_flight *flight_find(const struct forward *f, const struct forward_query *q)
+{
+    for (struct map_node *n = map_first(&f->flights, flight_hash(f, q)); n != NULL; n = map_next(n)) {
+        struct forward_flight *fl = CONTAINER_OF(n, struct forward_flight, node);
+        if (forward_query_is_same(&fl->query, q))
+            return fl;
+    }
+    return NULL;
+}
+
+/* There is one for everybody who waits. */
+static struct forward_flight *flight_new(struct forward *f)
+{
+    struct forward_flight *fl = f->free_flights;
+    if (fl == NULL)
+        return &f->all_flights[f->n_used_flights++];
+    f->free_flights = fl->next_free;
+    return fl;
+}
+
+static void flight_begin(struct forward *f, struct forward_flight *fl, const struct forward_route *route,
+                         uint64_t now_ms)
+{
+    fl->route = route;
+    fl->servers = fl->untried = forward_servers_of(f, &fl->query, route);
+    fl->n_tries = fl->round = 0;
+    fl->is_careful = false;
+    fl->seed = f->o.has_random_case ? f->hooks.draw(f->hooks.arg) | 1 : 0;
+    forward_try_next(f, fl, now_ms);
+}
+
+static bool is_root(const struct forward_route *r)
+{
+    return r == NULL || r->domain.len == 1;
+}
+
+/* Takes it out of everything but the hands of those who wait. */
+static void flight_end(struct forward *f, struct forward_flight *fl)
+{
+    fl->is_over = true;
+    f->n_prefetches -= fl->is_prefetch;
+    forward_try_close_all(f, fl);
+    wheel_disarm(&f->wheel, &fl->timer);
+    map_remove(&f->flights, &fl->node);
+    fl->next_free = f->free_flights;
+    f->free_flights = fl;
+}
+
+void forward_forget(struct forward *f, uint32_t waiter)
+{
+    struct forward_flight *fl = f->waiters[waiter].flight;
+    waiter_free(f, &f->waiters[waiter]);
+    if (fl != NULL && list_is_empty(&fl->waiters) && !fl->is_over && !fl->is_prefetch)
+        flight_end(f, fl); /* who asks and goes away leaves nothing behind */
+}
+
+static void set_flags(uint8_t *packet, uint16_t flags)
+{
+    wire_put16(packet + 2, (uint16_t)((wire_get16(packet + 2) & ~(DNS_RD | DNS_RA)) | flags));
+}
+
+/* What another cluster says of its part of our domain is as good as what we say, and its instances take turns. */
+static void adopt(struct forward *f, const struct forward_route *r, uint8_t *packet, size_t len)
+{
+    uint16_t rcode = packet[3] & DNS_RCODE_MASK;
+    if (r == NULL || !r->is_cluster || (rcode != DNS_NOERROR && rcode != DNS_NXDOMAIN))
+        return;
+    packet[2] |= DNS_AA >> 8;
+    if (r->as.len != 0)
+        forward_rename_turn(packet, len, f->hooks.draw(f->hooks.arg));
+}
+
+/* Makes an answer that of one waiter: in its place, or in f->copy. */
+static uint8_t *fit(struct forward *f, const struct forward_query *q, const struct forward_waiter *w, uint8_t *packet,
+                    size_t *len)
+{
+    if (*len > w->limit) {
+        struct forward_status status = {.rcode = packet[3] & DNS_RCODE_MASK, .flags = FORWARD_TRUNCATED, .ede = -1};
+        *len = forward_write_status(q, &status, f->copy);
+        packet = f->copy;
+    }
+    if (w->has_cookie) { /* which is not for the others */
+        if (packet != f->copy)
+            memcpy(f->copy, packet, *len);
+        packet = f->copy;
+        *len = forward_add_option(packet, *len, sizeof(f->copy), w->cookie, sizeof(w->cookie));
+    }
+    forward_spelling_write(&w->spelling, q, packet);
+    set_flags(packet, w->flags);
+    wire_put16(packet, w->id);
+    return packet;
+}
+
+static const struct forward_query *query_of(const struct forward *f, const struct forward_waiter *w)
+{
+    return w->is_failover ? &f->failovers[w - f->waiters].query : &w->flight->query;
+}
+
+static void reply(struct forward *f, struct forward_waiter *w, uint8_t *packet, size_t len)
+{
+    packet = fit(f, query_of(f, w), w, packet, &len);
+    waiter_free(f, w);
+    f->hooks.reply(f->hooks.arg, (uint32_t)(w - f->waiters), packet, len);
+}
+
+/* Those whose cluster has nobody ask the next one. */
+static void go_on(struct forward *f, struct list *waiters, uint64_t now_ms)
+{
+    while (!list_is_empty(waiters)) {
+        struct forward_waiter *w = CONTAINER_OF(waiters->next, struct forward_waiter, link);
+        size_t len = forward_failover_next(f, w, now_ms);
+        if (len > 0)
+            reply(f, w, f->copy, len);
+    }
+}
+
+/* A flight that is free keeps its question and its waiters until the next one begins, which no hook can do. */
+void forward_land(struct forward *f, struct forward_flight *fl, uint8_t *packet, size_t len, uint64_t now_ms)
+{
+    struct list others;
+    uint32_t servers = fl->servers;
+    bool is_test = fl->route == &f->test_route;
+    bool is_suspect =
+        fl->is_joined && is_root(fl->route) && (fl->is_stale || (packet[3] & DNS_RCODE_MASK) == DNS_SERVFAIL);
+    list_init(&others);
+    flight_end(f, fl);
+    while (!list_is_empty(&fl->waiters)) {
+        struct forward_waiter *w = CONTAINER_OF(fl->waiters.next, struct forward_waiter, link);
+        size_t taken = !w->is_failover ? len : fl->is_stale ? 0 : forward_failover_take(f, w, packet, len);
+        if (taken > 0) {
+            if (!w->is_failover)
+                adopt(f, fl->route, packet, len);
+            reply(f, w, w->is_failover ? f->copy : packet, taken);
+            continue;
+        }
+        w->flight = NULL;
+        list_remove(&w->link);
+        list_push(&others, &w->link);
+    }
+    go_on(f, &others, now_ms);
+    if (is_test)
+        forward_loop_take(f, servers, packet, len);
+    else if (is_suspect)
+        forward_loop_look(f, servers, now_ms);
+}
+
+void forward_fail(struct forward *f, struct forward_flight *fl, int ede, uint64_t now_ms)
+{
+    uint8_t packet[DNS_UDP_MIN];
+    struct forward_status status = {.rcode = DNS_SERVFAIL, .ede = ede};
+    struct forward_cached how;
+    counter_add(&f->counters.failed, 1);
+    forward_cache_failed(f->cache, &fl->query, DNS_SERVFAIL, now_ms);
+    size_t len = forward_cache_get(f->cache, &fl->query, now_ms, f->scratch, sizeof(f->scratch), &how);
+    fl->is_stale = len > 0;
+    if (fl->is_stale) {
+        counter_add(&f->counters.stale, 1);
+        forward_land(f, fl, f->scratch, len, now_ms);
+        return;
+    }
+    forward_land(f, fl, packet, forward_write_status(&fl->query, &status, packet), now_ms);
+}
+
+/* ── questions ── */
+
+const struct forward_route *forward_route_find(const struct forward_options *o, const uint8_t *exact, size_t len)
+{
+    for (size_t at = 0;; at += (size_t)exact[at] + 1) {
+        for (size_t i = 0; i < o->n_routes; i++) {
+            const struct dns_name *d = &o->routes[i].domain;
+            if (d->len == len - at && memcmp(d->wire, exact + at, d->len) == 0)
+                return &o->routes[i];
+        }
+        if (exact[at] == 0)
+            return NULL;
+    }
+}
+
+static bool wants_cookie(const struct forward_question *ask, const struct question *q)
+{
+    return (q->extras & QUESTION_COOKIE) != 0 && ask->address.cookies != NULL;
+}
+
+/* Bytes of an answer at most, without its cookie. */
+static size_t answer_limit(const struct forward_question *ask, const struct question *q)
+{
+    if (ask->is_tcp)
+        return DNS_TCP_MAX;
+    return question_udp_limit(q) - (wants_cookie(ask, q) ? COOKIE_OPTION_LEN : 0);
+}
+
+static size_t answer_now(const struct forward_question *ask, const struct forward_query *q, uint16_t rcode, int ede)
+{
+    struct forward_status status = {.id = wire_get16(ask->packet), .rcode = rcode, .ede = ede};
+    return forward_write_status(q, &status, ask->packet);
+}
+
+static struct forward_flight *flight_start(struct forward *f, const struct forward_query *query,
+                                           const struct forward_route *route, uint16_t share, uint64_t now_ms)
+{
+    uint32_t timeout_ms = route->is_cluster && f->o.timeout_ms > CLUSTER_MS ? CLUSTER_MS : f->o.timeout_ms;
+    if (f->n_busy > f->n_waiters / 2 && timeout_ms > CROWDED_MS)
+        timeout_ms = CROWDED_MS;
+    bool has_stale = forward_cache_has_stale(f->cache, query, now_ms) && timeout_ms > STALE_WAIT_MS;
+    struct forward_flight *fl = flight_new(f);
+    fl->query = *query;
+    fl->share = share;
+    fl->is_over = fl->is_prefetch = fl->is_stale = fl->is_joined = false;
+    fl->end_ms = now_ms + (has_stale ? STALE_WAIT_MS : timeout_ms) - EARLY_MS;
+    list_init(&fl->waiters);
+    wheel_entry_init(&fl->timer);
+    map_insert(&f->flights, &fl->node, flight_hash(f, query));
+    flight_begin(f, fl, route, now_ms);
+    return fl;
+}
+
+struct forward_flight *forward_flight_get(struct forward *f, const struct forward_query *query,
+                                          const struct forward_route *route, uint16_t share, uint64_t now_ms)
+{
+    struct forward_flight *fl = flight_find(f, query);
+    if (fl == NULL)
+        return flight_start(f, query, route, share, now_ms);
+    counter_add(&f->counters.merged, 1);
+    fl->is_joined = true;
+    return fl;
+}
+
+/* NULL: too many wait, or this client does for too many. */
+static struct forward_waiter *wait_for(struct forward *f, const struct forward_question *ask, const struct question *q,
+                                       const struct forward_query *query)
+{
+    struct forward_waiter *w = waiter_new(f, (uint16_t)(ask->client % FORWARD_SHARES));
+    if (w == NULL) {
+        counter_add(&f->counters.crowded, 1);
+        return NULL;
+    }
+    w->id = wire_get16(ask->packet);
+    w->flags = (uint16_t)((q->flags & DNS_RD) | (ask->has_no_ra ? 0 : DNS_RA));
+    w->spelling = forward_spelling_read(query, ask->packet);
+    w->limit = (uint16_t)answer_limit(ask, q);
+    w->is_failover = false;
+    w->has_cookie = wants_cookie(ask, q);
+    if (w->has_cookie)
+        cookie_write_option(&ask->address, q->cookie, w->cookie);
+    return w;
+}
+
+static size_t join(struct forward *f, const struct forward_question *ask, const struct question *q,
+                   const struct forward_query *query, const struct forward_route *route, uint64_t now_ms,
+                   uint32_t *waiter)
+{
+    struct forward_waiter *w = wait_for(f, ask, q, query);
+    if (w == NULL)
+        return answer_now(ask, query, DNS_SERVFAIL, -1);
+    w->flight = forward_flight_get(f, query, route, w->share, now_ms);
+    list_push(&w->flight->waiters, &w->link);
+    *waiter = (uint32_t)(w - f->waiters);
+    return 0;
+}
+
+void forward_prefetch(struct forward *f, const struct forward_query *query, const struct forward_route *route,
+                      uint64_t now_ms)
+{
+    if (route == NULL || f->n_prefetches == FORWARD_PREFETCHES || flight_find(f, query) != NULL)
+        return;
+    counter_add(&f->counters.prefetched, 1);
+    flight_start(f, query, route, FORWARD_SHARES, now_ms)->is_prefetch = true;
+    f->n_prefetches++;
+}
+
+/* 0: the cache has nothing. */
+static size_t answer_cached(struct forward *f, const struct forward_question *ask, const struct question *q,
+                            const struct forward_query *query, uint64_t now_ms)
+{
+    struct forward_cached how;
+    uint16_t id = wire_get16(ask->packet);
+    size_t limit = answer_limit(ask, q);
+    limit = limit < ask->cap ? limit : ask->cap;
+    size_t len = forward_cache_get(f->cache, query, now_ms, ask->packet, limit, &how);
+    if (len == 0 && how.failed != 0) {
+        counter_add(&f->counters.remembered, 1);
+        return answer_now(ask, query, how.failed, EDE_CACHED_ERROR);
+    }
+    if (len == 0)
+        return 0;
+    counter_add(how.is_stale ? &f->counters.stale : &f->counters.cached, 1);
+    if (how.is_ending) /* it will not be there for long */
+        forward_prefetch(f, query, forward_route_find(&f->o, q->exact, q->name_len), now_ms);
+    if (len > limit) {
+        struct forward_status status = {.id = id, .flags = FORWARD_TRUNCATED, .ede = -1};
+        return forward_write_status(query, &status, ask->packet);
+    }
+    wire_put16(ask->packet, id);
+    return len;
+}
+
+static size_t answer_or_join(struct forward *f, const struct forward_question *ask, const struct question *q,
+                             const struct forward_query *query, uint64_t now_ms, uint32_t *waiter)
+{
+    size_t at;
+    if (forward_loop_is_test(f, q))
+        return forward_loop_answer(f, query, wire_get16(ask->packet), ask->packet);
+    size_t len = answer_cached(f, ask, q, query, now_ms);
+    if (len > 0)
+        return len;
+    const struct forward_route *route = forward_route_find(&f->o, q->exact, q->name_len);
+    const struct forward_kept *kept = is_root(route) ? forward_kept_find(q->exact, q->name_len, &at) : NULL;
+    if (kept != NULL) {
+        counter_add(&f->counters.kept, 1);
+        return forward_write_kept(query, wire_get16(ask->packet), kept, at, ask->packet);
+    }
+    uint32_t servers = forward_servers_of(f, query, route);
+    if (is_root(route))
+        forward_loop_look(f, route->servers & forward_loops(f), now_ms);
+    if (servers == 0) {
+        counter_add(&f->counters.refused, 1);
+        return answer_now(ask, query, DNS_REFUSED, EDE_NOT_AUTHORITATIVE);
+    }
+    return join(f, ask, q, query, route, now_ms, waiter);
+}
+
+/* The question goes to other clusters, under the names that our domain has there. */
+static size_t ask_clusters(struct forward *f, const struct forward_question *ask, const struct question *q,
+                           const struct forward_query *query, uint64_t now_ms, uint32_t *waiter)
+{
+    struct forward_waiter *w = wait_for(f, ask, q, query);
+    if (w == NULL)
+        return answer_now(ask, query, DNS_SERVFAIL, -1); /* of a burst; the client asks again */
+    struct forward_failover *o = &f->failovers[w - f->waiters];
+    counter_add(&f->counters.failovers, 1);
+    *o = (struct forward_failover){.query = *query};
+    memcpy(&o->where, ask->elsewhere, sizeof(o->where));
+    w->is_failover = true;
+    size_t room = ask->cap - (w->has_cookie ? COOKIE_OPTION_LEN : 0);
+    w->limit = w->limit < room ? w->limit : (uint16_t)room;
+    *waiter = (uint32_t)(w - f->waiters);
+    size_t len = forward_failover_next(f, w, now_ms);
+    if (len == 0)
+        return 0;
+    const uint8_t *answer = fit(f, query, w, f->copy, &len);
+    memcpy(ask->packet, answer, len);
+    waiter_free(f, w);
+    return len;
+}
+
+/* A cluster is asked without RD, whatever the client says. NULL: the question is for none. */
+static const struct forward_route *find_cluster(const struct forward *f, const struct question *q,
+                                                struct forward_query *query)
+{
+    const struct forward_route *route = f->has_clusters ? forward_route_find(&f->o, q->exact, q->name_len) : NULL;
+    if (route == NULL || !route->is_cluster)
+        return NULL;
+    query->bytes[2] &= (uint8_t) ~(DNS_RD >> 8);
+    return route;
+}
+
+size_t forward_ask(struct forward *f, const struct forward_question *ask, uint64_t now_ms, uint32_t *waiter)
+{
+    struct question q;
+    struct forward_query query;
+    uint8_t cookie[COOKIE_OPTION_LEN], name[DNS_NAME_MAX]; /* as it is spelled */
+    question_read(&q, ask->packet, ask->len, ask->cap);
+    must(q.end != 0 && !q.is_malformed);
+    counter_add(&f->counters.questions, 1);
+    forward_query_make(&query, &q, ask->packet, ask->is_tcp);
+    if (ask->elsewhere != NULL)
+        return ask_clusters(f, ask, &q, &query, now_ms, waiter);
+    memcpy(name, ask->packet + DNS_HEADER_LEN, q.name_len);
+    const struct forward_route *cluster = find_cluster(f, &q, &query);
+    size_t len = answer_or_join(f, ask, &q, &query, now_ms, waiter);
+    if (len == 0)
+        return 0;
+    if (cluster != NULL) {
+        set_flags(ask->packet, (uint16_t)((q.flags & DNS_RD) | (ask->has_no_ra ? 0 : DNS_RA)));
+        adopt(f, cluster, ask->packet, len);
+    }
+    memcpy(ask->packet + DNS_HEADER_LEN, name, q.name_len);
+    if (!wants_cookie(ask, &q))
+        return len;
+    cookie_write_option(&ask->address, q.cookie, cookie);
+    return forward_add_option(ask->packet, len, ask->cap, cookie, sizeof(cookie));
+}
+
+/* ── time ── */
+
+void forward_turn(struct forward *f, uint64_t now_ms)
+{
+    struct wheel_entry *e;
+    for (int n = 0; n < TURN && (e = wheel_pop(&f->wheel, now_ms)) != NULL; n++)
+        forward_try_due(f, CONTAINER_OF(e, struct forward_flight, timer), now_ms);
+}
+
+uint64_t forward_next_ms(const struct forward *f)
+{
+    return wheel_next_ms(&f->wheel);
+}
+
+/* ── life ── */
+
+static void peers_reset(struct forward *f)
+{
+    atomic_store_explicit(&f->loops, 0, memory_order_relaxed);
+    atomic_store_explicit(&f->helpful, 0, memory_order_relaxed);
+    for (size_t i = 0; i < FORWARD_SERVERS_MAX; i++) {
+        struct forward_peer *p = &f->peers[i];
+        atomic_store_explicit(&p->rtt_us, 0, memory_order_relaxed);
+        atomic_store_explicit(&p->silent, 0, memory_order_relaxed);
+        atomic_store_explicit(&p->errors, 0, memory_order_relaxed);
+        p->deviation_us = p->silent_tcp = 0;
+        p->asked_ms = p->sent_ms = p->known_ms = p->lost_ms = p->tested_ms = 0;
+        for (size_t k = 0; k < FORWARD_PATHS; k++)
+            p->paths[k] = FORWARD_NO_PATH;
+    }
+}
+
+bool forward_is_idle(const struct forward *f)
+{
+    return f->n_busy == 0;
+}
+
+int forward_new(const struct forward_hooks *hooks, uint32_t outstanding, uint64_t now_ms, struct forward **out)
+{
+    struct forward *f = calloc(1, sizeof(*f));
+    if (f == NULL)
+        return ERR_NOMEM;
+    f->hooks = *hooks;
+    f->key = hooks->draw(hooks->arg);
+    f->n_waiters = outstanding;
+    f->waiters = calloc(outstanding, sizeof(*f->waiters));
+    f->failovers = calloc(outstanding, sizeof(*f->failovers));
+    f->all_flights = calloc(outstanding + FORWARD_PREFETCHES, sizeof(*f->all_flights));
+    f->cache = forward_cache_new(f->key);
+    if (f->waiters == NULL || f->failovers == NULL || f->cache == NULL || f->all_flights == NULL ||
+        map_init(&f->flights) != 0 || map_init(&f->tries) != 0) {
+        forward_free(f);
+        return ERR_NOMEM;
+    }
+    list_init(&f->free_waiters);
+    wheel_init(&f->wheel, now_ms);
+    peers_reset(f);
+    *out = f;
+    return 0;
+}
+
+void forward_free(struct forward *f)
+{
+    if (f == NULL)
+        return;
+    forward_cache_free(f->cache);
+    map_fini(&f->flights);
+    map_fini(&f->tries);
+    free(f->waiters);
+    free(f->failovers);
+    free(f->all_flights);
+    free(f);
+}
+
+static void ask_anew(struct forward *f, struct forward_flight *fl, uint64_t now_ms)
+{
+    const struct forward_query *q = &fl->query;
+    flight_begin(f, fl, forward_route_find(&f->o, q->bytes + DNS_HEADER_LEN, forward_query_name_len(q)), now_ms);
+}
+
+void forward_configure(struct forward *f, const struct forward_options *o, uint64_t now_ms)
+{
+    if (memcmp(&f->o, o, sizeof(*o)) == 0)
+        return;
+    for (struct map_node *n = map_each(&f->flights, NULL); n != NULL; n = map_each(&f->flights, n))
+        forward_try_close_all(f, CONTAINER_OF(n, struct forward_flight, node));
+    for (uint32_t path = 0; path < FORWARD_PATHS_MAX; path++)
+        if (f->paths[path].is_open)
+            forward_path_retire(f, path);
+    memcpy(&f->o, o, sizeof(*o));
+    f->has_clusters = false;
+    for (size_t i = 0; i < o->n_routes; i++)
+        f->has_clusters |= o->routes[i].is_cluster;
+    for (uint32_t i = 0; i < f->n_used; i++) /* their clusters have other numbers, perhaps */
+        f->failovers[i].is_void = true;
+    peers_reset(f);
+    forward_cache_reset(f->cache, o->cache_bytes, o->stale_ms);
+    for (struct map_node *n = map_each(&f->flights, NULL); n != NULL; n = map_each(&f->flights, n))
+        ask_anew(f, CONTAINER_OF(n, struct forward_flight, node), now_ms);
+}

@@ -1,0 +1,154 @@
+/* Questions outside our domains: to whom they go, when they are asked again, and whose answer is believed. One for each
+ * worker; a pure step: time is an argument, and sockets are the driver's (forward/io/transport.h), which is told by hooks what
+ * to do.
+ *
+ *     forward_ask ──► answered at once: what the cache has, and names that never leave this host
+ *                 └─► a flight: one question on its way, and everybody who waits for the same one
+ *                        └─► tries: an id of its own each, on a path to one server
+ *
+ * A path is a socket. Each server has several, with ports that nobody can guess; they are replaced after a while. An
+ * answer counts if it comes on the path, with the id and the question of a try that is open. */
+#ifndef FORWARD_FORWARD_H
+#define FORWARD_FORWARD_H
+
+#include <stdbool.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include "base/err.h"
+#include "dns/cookie.h"
+#include "dns/name.h"
+
+#define FORWARD_SERVERS_MAX 32 /* one bit each */
+#define FORWARD_ROUTES_MAX  64
+#define FORWARD_TRIES_MAX   8
+#define FORWARD_PATHS_MAX   512
+
+struct forward_server {
+    bool is_v6;
+    uint8_t address[16]; /* v4 in the first 4 */
+    uint16_t port;
+    uint32_t scope; /* of a link-local address; 0: none */
+};
+
+struct forward_route {
+    struct dns_name domain; /* folded exact; the root: everything else */
+    struct dns_name as;     /* folded exact: what the servers call it; len 0: the same */
+    uint32_t number;        /* by which service_policy.failover names it */
+    uint32_t servers;       /* bit i: servers[i]; 0: what is in the domain is refused */
+    /* 1: the domain is a part of ours that another cluster has. It is asked without RD for what it has itself, and is
+     * there within a second or not at all. */
+    uint32_t is_cluster;
+};
+
+struct forward_options {
+    struct forward_server servers[FORWARD_SERVERS_MAX]; /* with zeros in what is not used */
+    size_t n_servers;
+    struct forward_route routes[FORWARD_ROUTES_MAX];
+    size_t n_routes;
+    uint32_t timeout_ms; /* of a question, however often it is asked */
+    uint32_t tries;      /* at most FORWARD_TRIES_MAX */
+    bool has_random_case;
+    size_t cache_bytes; /* for answers that are kept; 0: none are */
+    uint64_t stale_ms;  /* how long after their time they are given if no upstream answers */
+    /* of this process, for all who see its questions; 0: it does not look for servers that ask it in turn */
+    uint64_t mark;
+};
+
+/* The route of the longest domain that a name is in; NULL: none. `exact`: the name in wire form, folded exact. */
+const struct forward_route *forward_route_find(const struct forward_options *o, const uint8_t *exact, size_t len);
+
+struct forward_hooks {
+    void *arg;
+    /* A new socket that is connected to the server, from a port that nobody can guess. False: there is none. */
+    bool (*open)(void *arg, uint32_t path, const struct forward_server *to, bool is_tcp);
+    void (*close)(void *arg, uint32_t path);
+    /* If the server cannot be reached, forward_lost says so later. */
+    void (*send)(void *arg, uint32_t path, const uint8_t *query, size_t len);
+    /* The answer for somebody who waits; never called by forward_ask. The packet may be written to. */
+    void (*reply)(void *arg, uint32_t waiter, uint8_t *packet, size_t len);
+    /* Answers a query without RD, of `len` bytes in room for `cap`, from what this server has itself. 0: it cannot.
+     * Used where forward_question.elsewhere is. */
+    size_t (*answer)(void *arg, uint8_t *packet, size_t len, size_t cap, bool is_tcp);
+    /* Bits that nobody can guess: ids and choices of paths depend on them. */
+    uint64_t (*draw)(void *arg);
+};
+
+/*    name         meaning */
+#define FORWARD_COUNTER_TABLE(X)                                                                                       \
+    X(questions, "questions that others answer: outside the domains, or for other clusters")                           \
+    X(kept, "of them, those that never leave this host: localhost, private reverse zones")                             \
+    X(cached, "of them, those answered from the cache")                                                                \
+    X(stale, "of them, those answered by what was out of date, because no upstream answered")                          \
+    X(merged, "of them, those that joined the same question on its way")                                               \
+    X(refused, "of them, those of domains that have no upstream")                                                      \
+    X(crowded, "of them, those that were failed at once because too many were on their way")                           \
+    X(remembered, "of them, those that were failed at once because the same question had just failed")                 \
+    X(answered, "questions answered by an upstream")                                                                   \
+    X(prefetched, "answers that were asked for again before their time was over, because they are popular")            \
+    X(failed, "questions that no upstream answered in time")                                                           \
+    X(sent, "queries sent to upstreams")                                                                               \
+    X(unanswered, "queries that were not answered when it was time to ask again")                                      \
+    X(unreachable, "queries that could not be delivered")                                                              \
+    X(strays, "packets from upstreams' addresses that answer nothing: late ones, or forged")                           \
+    X(suspected, "sockets given up because of many such packets; their questions went on over TCP")                    \
+    X(failovers, "questions for names of ours that nobody here could serve, which other clusters were asked for")      \
+    X(rescued, "of them, those that another cluster had somebody for")
+
+struct forward_counters {
+#define FORWARD_COUNTER_FIELD(name, meaning) _Atomic uint64_t name;
+    FORWARD_COUNTER_TABLE(FORWARD_COUNTER_FIELD)
+#undef FORWARD_COUNTER_FIELD
+};
+
+/* What is known of a server from the traffic with it. */
+struct forward_health {
+    uint32_t rtt_us; /* smoothed; 0: it has never answered */
+    uint32_t silent; /* queries without an answer since its last one */
+    uint32_t errors; /* answers in a row that were errors; `rcode`: the last one */
+    uint32_t rcode;
+    bool is_loop; /* it asks us for what we ask it, and is asked for nothing */
+};
+
+struct forward;
+
+/* At most `outstanding` questions are on their way, and nobody has more of them than are free. The hooks are copied.
+ * ERR_NOMEM. */
+int forward_new(const struct forward_hooks *hooks, uint32_t outstanding, uint64_t now_ms,
+                struct forward **out) MUST_CHECK;
+void forward_free(struct forward *f); /* NULL is allowed; no hook is called */
+/* Other options: what is on its way is asked anew, and the cache forgets, if anything changed. There are no routes
+ * before the first call. */
+void forward_configure(struct forward *f, const struct forward_options *o, uint64_t now_ms);
+
+struct forward_question {
+    uint8_t *packet; /* a sound query, as answer_batch gives it back; replaced by an answer that is there at once */
+    size_t len, cap; /* cap: at least DNS_UDP_MAX */
+    uint64_t client; /* a keyed hash of its address */
+    bool is_tcp;
+    struct cookie_client address; /* its cookie goes into the answer, if it sent one */
+    bool has_no_ra;               /* the answer is to say so: other questions of this client are not forwarded */
+    /* A struct elsewhere of any alignment: clusters to ask one after the other. If none has somebody, the answer is
+     * what this server has itself. NULL: the name is asked for as it is. */
+    const void *elsewhere;
+};
+
+/* Returns the length of an answer that is there at once; 0: it will be given to `*waiter`, a number below
+ * `outstanding`. */
+size_t forward_ask(struct forward *f, const struct forward_question *ask, uint64_t now_ms, uint32_t *waiter);
+/* Nobody waits any more. */
+void forward_forget(struct forward *f, uint32_t waiter);
+/* What came on a path; any bytes at all, in a buffer that may be written to. */
+void forward_receive(struct forward *f, uint32_t path, uint8_t *packet, size_t len, uint64_t now_ms);
+/* The path failed: its server cannot be reached, or has closed it. */
+void forward_lost(struct forward *f, uint32_t path, uint64_t now_ms);
+/* Does what is due; and when that is the next time: UINT64_MAX: never. */
+void forward_turn(struct forward *f, uint64_t now_ms);
+uint64_t forward_next_ms(const struct forward *f);
+bool forward_is_idle(const struct forward *f); /* nobody waits */
+
+/* Any thread. */
+const struct forward_counters *forward_counters(const struct forward *f);
+struct forward_health forward_health(const struct forward *f, size_t server);
+
+#endif

@@ -1,0 +1,317 @@
+/* Servers are gathered from all sections, each once: what is known of how it answers then serves all of them. This
+ * server is left out, for it would ask itself; a host whose resolv.conf names nobody else needs its upstreams told. */
+#include "config.h" /* _GNU_SOURCE */
+
+#include "forward/io/module.h"
+
+#include <string.h>
+
+#include "base/clock.h"
+#include "base/log.h"
+#include "net/netconf.h"
+
+#define LOOK_S      2.0
+#define SYSTEM_FILE "/etc/resolv.conf"
+
+struct gathering {
+    const struct forwarding *forwarding;
+    const struct sockets *sockets;
+    struct forward_options *o;
+    uint32_t servers; /* of the section */
+    uint32_t named;   /* of all, those that are known by the name of a host only */
+};
+
+/* ── upstreams ── */
+
+struct own_address {
+    const struct forward_server *server;
+    bool is_own;
+};
+
+static void on_own_address(void *arg, const struct config_network *network, const uint8_t *address)
+{
+    struct own_address *a = arg;
+    bool is_v6 = a->server->is_v6;
+    a->is_own |= network->is_v6 == is_v6 && memcmp(address, a->server->address, is_v6 ? 16 : 4) == 0;
+}
+
+static bool is_this_server(const struct sockets *s, const struct forward_server *server)
+{
+    struct own_address a = {.server = server};
+    for (size_t i = 0; i < s->n_dns; i++) {
+        const struct config_listen *at = &s->dns[i];
+        if (at->port != server->port || (at->is_v6 != server->is_v6 && !at->is_v6))
+            continue;
+        if (at->is_v6 == server->is_v6 && memcmp(at->address, server->address, at->is_v6 ? 16 : 4) == 0)
+            return true;
+        if (listen_is_wildcard(at) && host_networks(on_own_address, &a) == 0 && a.is_own)
+            return true;
+    }
+    return false;
+}
+
+static void add_server(struct gathering *g, const struct forward_server *server, bool is_named)
+{
+    struct forward_options *o = g->o;
+    size_t i = 0;
+    if (is_this_server(g->sockets, server))
+        return;
+    while (i < o->n_servers && memcmp(&o->servers[i], server, sizeof(*server)) != 0)
+        i++;
+    if (i == FORWARD_SERVERS_MAX) {
+        log_event(LOG_LEVEL_WARN, "forward_too_many", "why", "only the first 32 upstreams are asked", NULL);
+        return;
+    }
+    uint32_t bit = UINT32_C(1) << i;
+    if (i == o->n_servers) {
+        memcpy(&o->servers[o->n_servers++], server, sizeof(*server));
+        g->named |= bit;
+    }
+    g->named &= is_named ? UINT32_MAX : ~bit;
+    g->servers |= bit;
+}
+
+static void add_file(struct gathering *g, const char *path)
+{
+    struct forward_server servers[CONFIG_LIST_MAX];
+    memset(servers, 0, sizeof(servers));
+    int n = host_name_servers(path, servers, CONFIG_LIST_MAX);
+    if (n < 0)
+        log_event(LOG_LEVEL_WARN, "forward_file", "file", path, "why", "it cannot be read", NULL);
+    for (int i = 0; i < n; i++)
+        add_server(g, &servers[i], false);
+}
+
+/* Before it is resolved it is nobody. */
+static void add_host(struct gathering *g, const struct config_upstream *u)
+{
+    size_t at = 0;
+    while (at < g->forwarding->n_hosts && strcmp(g->forwarding->hosts[at].name, u->host) != 0)
+        at++;
+    if (at == g->forwarding->n_hosts)
+        return;
+    const struct host_addresses *a = hosts_addresses(&g->forwarding->hosts[at].follower);
+    for (size_t i = 0; i < (size_t)a->n_v4 + a->n_v6; i++) {
+        struct forward_server server;
+        memset(&server, 0, sizeof(server));
+        server.port = u->port;
+        server.is_v6 = i >= a->n_v4;
+        memcpy(server.address, server.is_v6 ? a->v6[i - a->n_v4] : a->v4[i], server.is_v6 ? 16 : 4);
+        add_server(g, &server, true);
+    }
+}
+
+static void add_upstream(struct gathering *g, const struct config_upstream *u)
+{
+    struct forward_server server;
+    memset(&server, 0, sizeof(server));
+    server.is_v6 = u->is_v6;
+    server.port = u->port;
+    memcpy(server.address, u->address, sizeof(server.address));
+    if (u->file[0] != '\0')
+        add_file(g, u->file);
+    else if (u->host[0] != '\0')
+        add_host(g, u);
+    else
+        add_server(g, &server, false);
+}
+
+/* `number`: of a section [forward DOMAIN], from 1. */
+static void add_route(struct gathering *g, const struct config_forward *section, uint32_t number)
+{
+    struct forward_options *o = g->o;
+    char name[DNS_NAME_TEXT_MAX];
+    bool has_host = false; /* that is still to be resolved, perhaps; if it cannot, that is told */
+    if (o->n_routes == FORWARD_ROUTES_MAX) {
+        log_event(LOG_LEVEL_WARN, "forward_too_many", "why", "only the first 63 sections [forward DOMAIN] hold", NULL);
+        return;
+    }
+    g->servers = 0;
+    for (size_t i = 0; i < section->n_upstreams; i++) {
+        has_host |= section->upstreams[i].host[0] != '\0';
+        add_upstream(g, &section->upstreams[i]);
+    }
+    if (section->n_upstreams > 0 && g->servers == 0 && !has_host) {
+        log_event(LOG_LEVEL_WARN, "forward_nobody", "domain", dns_name_text(section->domain.wire, name), "why",
+                  "no upstream is left but this server itself: set [forward] upstreams", NULL);
+    }
+    o->routes[o->n_routes++] = (struct forward_route){.domain = section->domain,
+                                                      .as = section->as,
+                                                      .number = number,
+                                                      .servers = g->servers,
+                                                      .is_cluster = section->is_cluster};
+}
+
+static bool has_only_hosts(const struct config_forward *section)
+{
+    size_t i = 0;
+    while (i < section->n_upstreams && section->upstreams[i].host[0] != '\0')
+        i++;
+    return i == section->n_upstreams;
+}
+
+/* Whom to ask for the names of hosts: upstreams, but for the root none that is itself known by its name, which could
+ * not be found again after it has moved. Where there are no others, whom the system would ask. */
+static void choose_for_names(const struct gathering *all, const struct config_forward *root,
+                             struct forward_options *out)
+{
+    struct gathering g = {.forwarding = all->forwarding, .sockets = all->sockets, .o = out};
+    memcpy(out, all->o, sizeof(*out));
+    bool has_root = out->n_routes > 0 && out->routes[0].domain.len == 1;
+    if (!has_root && out->n_routes == FORWARD_ROUTES_MAX)
+        return;
+    if (!has_root) {
+        memmove(&out->routes[1], &out->routes[0], out->n_routes++ * sizeof(out->routes[0]));
+        memset(&out->routes[0], 0, sizeof(out->routes[0]));
+        out->routes[0].domain.len = 1;
+    }
+    g.servers = out->routes[0].servers & ~all->named;
+    if (has_only_hosts(root))
+        add_file(&g, SYSTEM_FILE);
+    out->routes[0].servers = g.servers;
+}
+
+/* ── who may ask ── */
+
+struct visit {
+    networks_add *add;
+    void *list;
+    bool is_full;
+};
+
+static void on_network(void *arg, const struct config_network *network, const uint8_t *address)
+{
+    struct visit *v = arg;
+    v->is_full |= network->prefix_len > 0 && !v->add(v->list, network);
+}
+
+void forwarding_networks(const struct config_clients *c, networks_add *add, void *list)
+{
+    static const struct config_network loopback = {.prefix_len = 8, .address = {127}};
+    static const struct config_network loopback_v6 = {.is_v6 = true, .prefix_len = 128, .address = {[15] = 1}};
+    struct visit v = {.add = add, .list = list};
+    bool is_well = true;
+    if (c->has_local) /* they ask most */
+        is_well = add(list, &loopback) && add(list, &loopback_v6) && host_networks(on_network, &v) == 0;
+    for (size_t i = 0; i < c->n; i++)
+        is_well = add(list, &c->networks[i]) && is_well;
+    if (v.is_full) {
+        log_event(LOG_LEVEL_WARN, "too_many_networks", "why",
+                  "this host has more networks than a list of clients can hold", NULL);
+    }
+    if (!is_well)
+        log_event(LOG_LEVEL_WARN, "networks_unknown", "why", "the networks of this host are not all known", NULL);
+}
+
+static bool add_to_acl(void *acl, const struct config_network *network)
+{
+    return acl_add(acl, network);
+}
+
+void forwarding_clients(const struct config_clients *c, struct acl *a)
+{
+    acl_init(a);
+    forwarding_networks(c, add_to_acl, a);
+}
+
+void forwarding_options(const struct forwarding *f, const struct config *c, const struct sockets *sockets,
+                        struct worker_options *out, struct forward_options *names)
+{
+    struct gathering g = {.forwarding = f, .sockets = sockets, .o = &out->forward};
+    memset(&out->forward, 0, sizeof(out->forward));
+    if (c->forward.n_upstreams > 0)
+        add_route(&g, &c->forward, 0);
+    for (size_t i = 0; i < c->n_forward_domains; i++)
+        add_route(&g, &c->forward_domains[i], (uint32_t)i + 1);
+    choose_for_names(&g, &c->forward, names);
+    out->forward.timeout_ms = c->forward.timeout_ms;
+    out->forward.tries = c->forward.tries;
+    out->forward.has_random_case = c->forward.has_random_case;
+    out->forward.cache_bytes = c->forward.cache;
+    out->forward.stale_ms = c->forward.serve_stale_ms;
+    out->outside.is_forwarding = out->forward.n_routes > 0;
+    forwarding_clients(&c->forward.allow, &out->outside.allow);
+}
+
+/* ── files and names that change ── */
+
+/* Looks by itself: inotify does not tell of a file that a link leads to, which resolv.conf often is, and may not be
+ * there yet when this host starts. */
+static void on_look(struct ev_loop *loop, struct ev_timer *look, int events)
+{
+    struct forwarding *f = look->data;
+    bool has_changed = false;
+    for (size_t i = 0; i < f->n_files; i++) {
+        uint64_t digest = host_name_servers_digest(f->files[i].path);
+        if (digest != f->files[i].digest) {
+            log_event(LOG_LEVEL_INFO, "forward_file_changed", "file", f->files[i].path, NULL);
+            f->files[i].digest = digest;
+            has_changed = true;
+        }
+    }
+    uint64_t networks = host_networks_digest();
+    if (networks != f->networks) {
+        log_event(LOG_LEVEL_INFO, "networks_changed", "now", "clients of this host's networks are known anew", NULL);
+        f->networks = networks;
+        has_changed = true;
+    }
+    if (has_changed)
+        f->changed(f->arg);
+}
+
+static void on_host(struct host_follower *follower)
+{
+    const struct forwarding *f = CONTAINER_OF(follower, struct forwarding_host, follower)->owner;
+    f->changed(f->arg);
+}
+
+static void watch_file(struct forwarding *f, const char *path)
+{
+    if (f->n_files < FORWARDING_FILES)
+        f->files[f->n_files++] = (struct forwarding_file){path, host_name_servers_digest(path)};
+}
+
+static void watch_host(struct forwarding *f, const char *name)
+{
+    if (f->n_hosts == FORWARD_SERVERS_MAX)
+        return;
+    struct forwarding_host *host = &f->hosts[f->n_hosts];
+    *host = (struct forwarding_host){.owner = f, .name = name, .follower = {.told = on_host, .is_urgent = true}};
+    if (hosts_follow(f->resolved, name, clock_mono_ms(), &host->follower) == 0)
+        f->n_hosts++;
+    else
+        log_event(LOG_LEVEL_WARN, "forward_host", "name", name, "why", "out of memory", NULL);
+}
+
+static void watch_section(struct forwarding *f, const struct config_forward *section)
+{
+    for (size_t i = 0; i < section->n_upstreams; i++) {
+        const struct config_upstream *u = &section->upstreams[i];
+        if (u->file[0] != '\0')
+            watch_file(f, u->file);
+        else if (u->host[0] != '\0')
+            watch_host(f, u->host);
+    }
+}
+
+void forwarding_watch(struct forwarding *f, const struct config *c)
+{
+    forwarding_stop(f);
+    watch_section(f, &c->forward);
+    for (size_t i = 0; i < c->n_forward_domains; i++)
+        watch_section(f, &c->forward_domains[i]);
+    if (has_only_hosts(&c->forward))
+        watch_file(f, SYSTEM_FILE); /* for the names of hosts */
+    f->networks = host_networks_digest();
+    ev_timer_init(&f->look, on_look, LOOK_S, LOOK_S);
+    f->look.data = f;
+    ev_timer_start(f->loop, &f->look);
+}
+
+void forwarding_stop(struct forwarding *f)
+{
+    ev_timer_stop(f->loop, &f->look);
+    for (size_t i = 0; i < f->n_hosts; i++)
+        hosts_leave(f->resolved, &f->hosts[i].follower);
+    f->n_files = f->n_hosts = 0;
+}

@@ -1,0 +1,407 @@
+/* Carries out what forward/forward decides. A path is a socket that is connected to its upstream: the kernel drops what
+ * comes from other addresses, and tells when nobody listens there. Its port is the kernel's random choice.
+ *
+ * Over TCP a path takes one query: connect, write, read the answer, close.
+ *
+ * Who waits is known by a number, which is the place of whom to tell in `waiters`: a datagram's peer with the socket
+ * and address it came to, or a client with a connection.
+ *
+ * What can go wrong: no socket, or an upstream that refuses: the step asks another one. An answer that the kernel does
+ * not take is dropped: the client asks again. */
+#include "config.h" /* _GNU_SOURCE */
+
+#include "forward/io/transport.h"
+
+#include <errno.h>
+#include <netinet/in.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/random.h>
+#include <unistd.h>
+
+#include "base/clock.h"
+#include "base/hash.h"
+#include "base/must.h"
+#include "dns/wire.h"
+#include "forward/wire.h"
+#include "nameserver/deferred.h"
+#include "net/acl.h"
+
+#define RANDOM_WORDS 512
+#define RECEIVE_TURN 32 /* datagrams of one path before others have their turn */
+
+struct stream { /* of a path over TCP */
+    uint8_t out[2 + FORWARD_QUERY_MAX];
+    uint16_t out_at, out_len;
+    uint8_t head[2]; /* the answer's length */
+    size_t in_at;    /* of the length and the answer */
+    uint8_t *in;
+};
+
+struct path {
+    struct ev_io io;
+    struct forwarder *forwarder;
+    uint32_t serial;       /* another one each time that it is opened */
+    struct stream *stream; /* NULL: UDP */
+};
+
+struct waiter {
+    struct list link;                /* in its client's; a list of its own for a datagram */
+    struct forwarder_client *client; /* NULL: a datagram */
+    int fd;
+    uint8_t control_len, peer_len;
+    struct sockaddr_in6 peer; /* or sockaddr_in */
+    _Alignas(struct cmsghdr) uint8_t control[PARKED_CONTROL_MAX];
+};
+
+struct forwarder {
+    struct ev_loop *loop;
+    struct answer_reader *reader;
+    struct ev_timer timer;
+    uint64_t armed_ms; /* UINT64_MAX: it is not */
+    uint64_t key;
+    struct forward *step;
+    struct waiter *waiters;
+    struct path paths[FORWARD_PATHS_MAX];
+    uint64_t random[RANDOM_WORDS];
+    size_t n_random; /* words left */
+    uint8_t packet[DNS_TCP_MAX];
+};
+
+/* The timer for what is due next. */
+static void settle(struct forwarder *f)
+{
+    uint64_t next_ms = forward_next_ms(f->step);
+    if (next_ms == f->armed_ms)
+        return;
+    f->armed_ms = next_ms;
+    ev_timer_stop(f->loop, &f->timer);
+    if (next_ms != UINT64_MAX) {
+        uint64_t now_ms = clock_mono_ms();
+        ev_now_update(f->loop);
+        ev_timer_set(&f->timer, next_ms > now_ms ? (double)(next_ms - now_ms) / 1e3 : 0, 0);
+        ev_timer_start(f->loop, &f->timer);
+    }
+}
+
+static void on_timer(struct ev_loop *loop, struct ev_timer *timer, int events)
+{
+    struct forwarder *f = CONTAINER_OF(timer, struct forwarder, timer);
+    f->armed_ms = UINT64_MAX;
+    forward_turn(f->step, clock_mono_ms());
+    settle(f);
+}
+
+/* ── sockets ── */
+
+static socklen_t server_address(const struct forward_server *s, struct sockaddr_storage *out)
+{
+    memset(out, 0, sizeof(*out));
+    if (s->is_v6) {
+        struct sockaddr_in6 *a = (struct sockaddr_in6 *)out;
+        a->sin6_family = AF_INET6;
+        a->sin6_port = htons(s->port);
+        a->sin6_scope_id = s->scope;
+        memcpy(&a->sin6_addr, s->address, 16);
+        return sizeof(*a);
+    }
+    struct sockaddr_in *a = (struct sockaddr_in *)out;
+    a->sin_family = AF_INET;
+    a->sin_port = htons(s->port);
+    memcpy(&a->sin_addr, s->address, 4);
+    return sizeof(*a);
+}
+
+static void on_datagram(struct ev_loop *loop, struct ev_io *io, int events)
+{
+    struct path *p = CONTAINER_OF(io, struct path, io);
+    struct forwarder *f = p->forwarder;
+    uint32_t path = (uint32_t)(p - f->paths), serial = p->serial;
+    if ((events & EV_ERROR) != 0)
+        forward_lost(f->step, path, clock_mono_ms());
+    for (int i = 0; i < RECEIVE_TURN && p->serial == serial;
+         i++) { /* an answer may end the path, or begin another one */
+        ssize_t n = recv(io->fd, f->packet, sizeof(f->packet), MSG_DONTWAIT);
+        if (n >= 0)
+            forward_receive(f->step, path, f->packet, (size_t)n, clock_mono_ms());
+        else if (errno == EAGAIN)
+            break;
+        else if (errno != EINTR)
+            forward_lost(f->step, path, clock_mono_ms());
+    }
+    settle(f);
+}
+
+/* Writes the rest of the query. False: the connection has failed. */
+static bool stream_write(struct path *p)
+{
+    struct stream *s = p->stream;
+    ssize_t n = send(p->io.fd, s->out + s->out_at, (size_t)(s->out_len - s->out_at), MSG_NOSIGNAL | MSG_DONTWAIT);
+    if (n < 0)
+        return errno == EAGAIN || errno == EINTR;
+    s->out_at = (uint16_t)(s->out_at + n);
+    if (s->out_at == s->out_len) {
+        ev_io_stop(p->forwarder->loop, &p->io);
+        ev_io_set(&p->io, p->io.fd, EV_READ);
+        ev_io_start(p->forwarder->loop, &p->io);
+    }
+    return true;
+}
+
+/* Reads the length, then the answer; `*len` is set when it is there. False: the connection has failed. */
+static bool stream_read(struct path *p, size_t *len)
+{
+    struct stream *s = p->stream;
+    size_t want = s->in_at < 2 ? 2 : 2 + (size_t)wire_get16(s->head);
+    uint8_t *to = s->in_at < 2 ? s->head + s->in_at : s->in + s->in_at - 2;
+    ssize_t n = recv(p->io.fd, to, want - s->in_at, MSG_DONTWAIT);
+    if (n <= 0)
+        return n < 0 && (errno == EAGAIN || errno == EINTR);
+    s->in_at += (size_t)n;
+    if (s->in_at == 2) {
+        s->in = malloc(wire_get16(s->head));
+        return s->in != NULL && wire_get16(s->head) > 0;
+    }
+    *len = s->in_at > 2 && s->in_at == want ? want - 2 : 0;
+    return true;
+}
+
+static void on_stream(struct ev_loop *loop, struct ev_io *io, int events)
+{
+    struct path *p = CONTAINER_OF(io, struct path, io);
+    struct forwarder *f = p->forwarder;
+    uint32_t path = (uint32_t)(p - f->paths);
+    size_t len = 0;
+    bool is_well = p->stream->out_at < p->stream->out_len ? stream_write(p) : stream_read(p, &len);
+    if (len > 0) {
+        uint32_t serial = p->serial;
+        memcpy(f->packet, p->stream->in, len); /* the path may end with its answer */
+        forward_receive(f->step, path, f->packet, len, clock_mono_ms());
+        is_well = p->serial != serial; /* what was no answer ends it */
+    }
+    if (!is_well)
+        forward_lost(f->step, path, clock_mono_ms());
+    settle(f);
+}
+
+/* ── hooks of the step ── */
+
+static bool on_open(void *arg, uint32_t path, const struct forward_server *to, bool is_tcp)
+{
+    struct forwarder *f = arg;
+    struct path *p = &f->paths[path];
+    struct sockaddr_storage address;
+    socklen_t len = server_address(to, &address);
+    int type = (is_tcp ? SOCK_STREAM : SOCK_DGRAM) | SOCK_NONBLOCK | SOCK_CLOEXEC;
+    int fd = socket(to->is_v6 ? AF_INET6 : AF_INET, type, 0);
+    p->stream = is_tcp ? calloc(1, sizeof(*p->stream)) : NULL;
+    if (fd < 0 || (is_tcp && p->stream == NULL) ||
+        (connect(fd, (struct sockaddr *)&address, len) != 0 && errno != EINPROGRESS)) {
+        if (fd >= 0)
+            close(fd);
+        free(p->stream);
+        p->stream = NULL;
+        return false;
+    }
+    ev_io_init(&p->io, is_tcp ? on_stream : on_datagram, fd, is_tcp ? EV_WRITE : EV_READ);
+    ev_set_priority(&p->io, EV_MINPRI); /* names of ours first */
+    if (!is_tcp)
+        ev_io_start(f->loop, &p->io);
+    return true;
+}
+
+static void on_close(void *arg, uint32_t path)
+{
+    struct forwarder *f = arg;
+    struct path *p = &f->paths[path];
+    ev_io_stop(f->loop, &p->io);
+    close(p->io.fd);
+    p->io.fd = -1;
+    p->serial++;
+    if (p->stream != NULL) {
+        free(p->stream->in);
+        free(p->stream);
+        p->stream = NULL;
+    }
+}
+
+/* An error of a datagram may be that of an earlier one: all who wait on the path are told, later. */
+static void on_send(void *arg, uint32_t path, const uint8_t *query, size_t len)
+{
+    struct forwarder *f = arg;
+    struct path *p = &f->paths[path];
+    if (p->stream != NULL) { /* it leaves when the connection is there */
+        wire_put16(p->stream->out, (uint16_t)len);
+        memcpy(p->stream->out + 2, query, len);
+        p->stream->out_len = (uint16_t)(2 + len);
+        ev_io_start(f->loop, &p->io);
+    } else if (send(p->io.fd, query, len, MSG_DONTWAIT) < 0 && errno != EAGAIN && errno != ENOBUFS) {
+        ev_feed_event(f->loop, &p->io, EV_ERROR);
+    }
+}
+
+static void on_reply(void *arg, uint32_t waiter, uint8_t *packet, size_t len)
+{
+    struct forwarder *f = arg;
+    struct waiter *w = &f->waiters[waiter];
+    if (w->client != NULL) {
+        list_remove(&w->link);
+        w->client->answer(w->client, packet, len);
+        return;
+    }
+    struct iovec iov = {.iov_base = packet, .iov_len = len};
+    struct msghdr h = {.msg_name = &w->peer,
+                       .msg_namelen = w->peer_len,
+                       .msg_iov = &iov,
+                       .msg_iovlen = 1,
+                       .msg_control = w->control_len > 0 ? w->control : NULL,
+                       .msg_controllen = w->control_len};
+    (void)sendmsg(w->fd, &h, MSG_DONTWAIT);
+}
+
+static size_t on_answer(void *arg, uint8_t *packet, size_t len, size_t cap, bool is_tcp)
+{
+    const struct forwarder *f = arg;
+    const struct answer_request rq = {.now_ms = clock_mono_ms(), .is_tcp = is_tcp};
+    struct answer_item item = {.packet = packet, .len = len, .cap = cap};
+    answer_batch(f->reader, &rq, &item, 1);
+    return item.len;
+}
+
+static uint64_t on_draw(void *arg)
+{
+    struct forwarder *f = arg;
+    if (f->n_random == 0) {
+        size_t at = 0;
+        while (at < sizeof(f->random)) { /* blocks only while a machine starts and has none yet */
+            ssize_t n = getrandom((uint8_t *)f->random + at, sizeof(f->random) - at, 0);
+            must(n >= 0 || errno == EINTR);
+            at += n > 0 ? (size_t)n : 0;
+        }
+        f->n_random = RANDOM_WORDS;
+    }
+    return f->random[--f->n_random];
+}
+
+/* ── questions ── */
+
+/* The whole address, also of IPv6: all hosts of a network are in the same /64, and one that is mad must not cost the
+ * others their places. */
+static uint64_t client_hash(const struct forwarder *f, const uint8_t *address, bool is_v6)
+{
+    return hash_bytes(address, is_v6 ? 16 : 4, f->key);
+}
+
+static struct waiter *ask(struct forwarder *f, struct answer_item *item, uint64_t client, bool is_tcp, uint64_t now_ms)
+{
+    struct forward_question q = {.packet = item->packet,
+                                 .len = item->outside,
+                                 .cap = item->cap,
+                                 .client = client,
+                                 .is_tcp = is_tcp,
+                                 .address = item->client,
+                                 .has_no_ra = !item->is_ra,
+                                 .elsewhere = item->elsewhere};
+    uint32_t waiter;
+    item->len = forward_ask(f->step, &q, now_ms, &waiter);
+    settle(f);
+    return item->len == 0 ? &f->waiters[waiter] : NULL;
+}
+
+void forwarder_ask(struct forwarder *f, int fd, const struct msghdr *h, struct answer_item *item, uint64_t now_ms)
+{
+    struct cookie_client client = acl_client(h->msg_name, NULL);
+    struct waiter *w = ask(f, item, client_hash(f, client.address, client.len == 16), false, now_ms);
+    if (w == NULL)
+        return;
+    must(h->msg_namelen <= sizeof(w->peer) && h->msg_controllen <= sizeof(w->control));
+    w->client = NULL;
+    w->fd = fd;
+    w->peer_len = (uint8_t)h->msg_namelen;
+    memcpy(&w->peer, h->msg_name, h->msg_namelen);
+    w->control_len = (uint8_t)(h->msg_control != NULL ? h->msg_controllen : 0);
+    if (w->control_len > 0)
+        memcpy(w->control, h->msg_control, w->control_len);
+}
+
+void forwarder_ask_for(struct forwarder *f, struct forwarder_client *c, struct answer_item *item, uint64_t now_ms)
+{
+    struct waiter *w = ask(f, item, c->address, true, now_ms);
+    if (w != NULL) {
+        w->client = c;
+        list_push(&c->waiting, &w->link);
+    }
+}
+
+void forwarder_client_init(struct forwarder *f, struct forwarder_client *c, const uint8_t *address, bool is_v6)
+{
+    list_init(&c->waiting);
+    c->address = client_hash(f, address, is_v6);
+}
+
+void forwarder_client_leave(struct forwarder *f, struct forwarder_client *c)
+{
+    while (!list_is_empty(&c->waiting)) {
+        struct waiter *w = CONTAINER_OF(c->waiting.next, struct waiter, link);
+        list_remove(&w->link);
+        forward_forget(f->step, (uint32_t)(w - f->waiters));
+    }
+}
+
+/* ── life ── */
+
+int forwarder_new(struct ev_loop *loop, struct answer_reader *reader, uint32_t outstanding, uint64_t key,
+                  struct forwarder **out)
+{
+    struct forwarder *f = calloc(1, sizeof(*f));
+    if (f == NULL)
+        return ERR_NOMEM;
+    const struct forward_hooks hooks = {.arg = f,
+                                        .open = on_open,
+                                        .close = on_close,
+                                        .send = on_send,
+                                        .reply = on_reply,
+                                        .answer = on_answer,
+                                        .draw = on_draw};
+    f->loop = loop;
+    f->reader = reader;
+    f->key = key;
+    f->armed_ms = UINT64_MAX;
+    ev_timer_init(&f->timer, on_timer, 0, 0);
+    ev_set_priority(&f->timer, EV_MINPRI);
+    for (size_t i = 0; i < FORWARD_PATHS_MAX; i++) {
+        f->paths[i].forwarder = f;
+        f->paths[i].io.fd = -1;
+    }
+    f->waiters = calloc(outstanding, sizeof(*f->waiters));
+    if (f->waiters == NULL || forward_new(&hooks, outstanding, clock_mono_ms(), &f->step) != 0) {
+        forwarder_free(f);
+        return ERR_NOMEM;
+    }
+    *out = f;
+    return 0;
+}
+
+void forwarder_free(struct forwarder *f)
+{
+    if (f == NULL)
+        return;
+    forward_free(f->step);
+    for (uint32_t path = 0; path < FORWARD_PATHS_MAX; path++)
+        if (f->paths[path].io.fd >= 0)
+            on_close(f, path);
+    ev_timer_stop(f->loop, &f->timer);
+    free(f->waiters);
+    free(f);
+}
+
+void forwarder_configure(struct forwarder *f, const struct forward_options *o)
+{
+    forward_configure(f->step, o, clock_mono_ms());
+    settle(f);
+}
+
+const struct forward *forwarder_step(const struct forwarder *f)
+{
+    return f->step;
+}

@@ -1,0 +1,120 @@
+/* Servers that ask each other in circles, as those of a cluster do whose hosts have all of them in resolv.conf. The
+ * question comes back to who asked first, and joins its own flight: all wait for each other until their time is over.
+ *
+ * So if a question fails that somebody joined, each server that could be asked gets one that only this process answers.
+ * If that answer comes, the server has asked us, by way of others perhaps. It may ask others beside us; if it has never
+ * been of help, it gets no more questions until it does not.
+ *
+ * That is for all other names, the root's: who has a domain may well ask us for the rest. */
+#include <string.h>
+
+#include "dns/wire.h"
+#include "forward/private.h"
+
+#define TEST_MS 30000 /* between two tests of a server */
+
+/* A top-level domain that nobody has. Resolvers answer those of RFC 6761 themselves. Nonce and mark are labels of 16
+ * digits. */
+static const uint8_t suffix[] = "\15rollcall-loop";
+#define LABEL_LEN 17
+#define NAME_LEN  (2 * LABEL_LEN + sizeof(suffix))
+
+static void write_label(struct wire_writer *w, uint64_t n)
+{
+    wire_write_u8(w, LABEL_LEN - 1);
+    for (int shift = 60; shift >= 0; shift -= 4)
+        wire_write_u8(w, (uint8_t) "0123456789abcdef"[n >> shift & 15]);
+}
+
+static void write_name(const struct forward *f, uint64_t nonce, uint8_t out[NAME_LEN])
+{
+    struct wire_writer w = wire_writer(out, NAME_LEN);
+    write_label(&w, nonce);
+    write_label(&w, f->o.mark);
+    wire_write(&w, suffix, sizeof(suffix));
+}
+
+bool forward_loop_is_test(const struct forward *f, const struct question *q)
+{
+    uint8_t name[NAME_LEN];
+    if (q->name_len != NAME_LEN || f->o.mark == 0)
+        return false;
+    write_name(f, 0, name);
+    return memcmp(q->exact + LABEL_LEN, name + LABEL_LEN, NAME_LEN - LABEL_LEN) == 0;
+}
+
+/* An address that nobody gives for names that do not exist; the record ends the answer. */
+static void write_proof(const struct forward *f, struct wire_writer *w)
+{
+    wire_write(w, "rollcall", 8);
+    wire_write(w, &f->o.mark, sizeof(f->o.mark));
+}
+
+size_t forward_loop_answer(const struct forward *f, const struct forward_query *query, uint16_t id, uint8_t *out)
+{
+    const struct forward_status status = {.id = id, .ede = -1};
+    struct forward_query q = *query;
+    q.len = q.end;
+    struct wire_writer w = wire_writer(out + forward_write_status(&q, &status, out), DNS_UDP_MIN - q.end);
+    wire_put16(out + 6, 1);
+    wire_write_u16(&w, 0xc000 | DNS_HEADER_LEN);
+    wire_write_u16(&w, DNS_AAAA);
+    wire_write_u16(&w, DNS_IN);
+    wire_write_u32(&w, 0);
+    wire_write_u16(&w, 16);
+    write_proof(f, &w);
+    return (size_t)(w.at - out);
+}
+
+void forward_loop_look(struct forward *f, uint32_t servers, uint64_t now_ms)
+{
+    struct forward_query q = {.end = DNS_HEADER_LEN + NAME_LEN + 4, .len = DNS_HEADER_LEN + NAME_LEN + 4};
+    for (; servers != 0 && f->o.mark != 0; servers &= servers - 1) {
+        struct forward_peer *p = &f->peers[__builtin_ctz(servers)];
+        if (p->tested_ms != 0 && now_ms - p->tested_ms < TEST_MS)
+            continue;
+        p->tested_ms = now_ms;
+        wire_put16(q.bytes + 2, DNS_RD);
+        wire_put16(q.bytes + 4, 1);
+        write_name(f, f->hooks.draw(f->hooks.arg), q.bytes + DNS_HEADER_LEN);
+        wire_put16(q.bytes + q.end - 4, DNS_AAAA);
+        wire_put16(q.bytes + q.end - 2, DNS_IN);
+        f->test_route = (struct forward_route){.domain.len = 1, .servers = servers & -servers};
+        forward_prefetch(f, &q, &f->test_route, now_ms);
+    }
+}
+
+void forward_loop_take(struct forward *f, uint32_t server, const uint8_t *packet, size_t len)
+{
+    uint8_t proof[16];
+    struct wire_writer w = wire_writer(proof, sizeof(proof));
+    write_proof(f, &w);
+    bool is_loop = memcmp(packet + len - sizeof(proof), proof, sizeof(proof)) == 0;
+    uint32_t loops = forward_loops(f);
+    atomic_store_explicit(&f->loops, is_loop ? loops | server : loops & ~server, memory_order_relaxed);
+}
+
+static bool is_name_of_test(const struct forward_query *q)
+{
+    return forward_query_name_len(q) == NAME_LEN &&
+           memcmp(q->bytes + DNS_HEADER_LEN + 2 * LABEL_LEN, suffix, sizeof(suffix)) == 0;
+}
+
+void forward_loop_helped(struct forward *f, const struct forward_query *q, uint8_t server)
+{
+    uint32_t helpful = forward_helpful(f), bit = UINT32_C(1) << server;
+    if ((helpful & bit) == 0 && !is_name_of_test(q))
+        atomic_store_explicit(&f->helpful, helpful | bit, memory_order_relaxed);
+}
+
+/* Tests, also those of others, go round as if nobody knew of any circle: else two that have found each other would ask
+ * each other again. Who asks us may ask others, too: where nobody else is left, it is asked if it has ever been of
+ * help. */
+uint32_t forward_servers_of(const struct forward *f, const struct forward_query *q, const struct forward_route *r)
+{
+    if (r == NULL || r->domain.len > 1 || is_name_of_test(q))
+        return r != NULL ? r->servers : 0;
+    uint32_t others = r->servers & ~forward_loops(f);
+    bool has_others = others != 0 && !forward_servers_are_silent(f, others, q->is_tcp);
+    return has_others ? others : others | (r->servers & forward_helpful(f));
+}

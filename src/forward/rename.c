@@ -1,0 +1,247 @@
+/* Every name is read to its end, renamed, and written: an owner with a pointer into the question where they end alike,
+ * names in records without, because some clients take no pointers there (RFC 2782, RFC 3597 section 4). So an answer
+ * grows, and what filled a packet may not fit into one any more. */
+#include "forward/rename.h"
+
+#include "base/rng.h"
+#include "dns/wire.h"
+
+#define COPIED       UINT8_MAX /* the record has no names, or none that lead on */
+#define OPT_ROOM     64        /* kept free by others for an OPT that comes last, with its options */
+#define POINTERS_MAX 128       /* of a name: one for each label that it can have */
+
+struct job {
+    const struct forward_renaming *r;
+    const uint8_t *packet;
+    size_t len, at;         /* read up to here */
+    bool is_bad;            /* it cannot be read */
+    struct wire_writer out; /* failed: the record at hand has no room */
+    size_t opt_room;
+    const uint8_t *question; /* its name, as written */
+    size_t question_len;
+};
+
+/* RFC 1035 section 4.1.4. Each pointer leads before the place of the one before it, so there is an end; and there are
+ * few, or every record could cost a walk through the whole packet. */
+static void read_name(struct job *j, struct dns_name *name)
+{
+    size_t at = j->at, bound = at, len = 0, behind = 0;
+    int pointers = 0;
+    for (uint8_t n = 1; n != 0;) {
+        n = at < j->len ? j->packet[at] : UINT8_MAX;
+        if (n >= 0xc0 && at + 1 < j->len && (wire_get16(j->packet + at) & DNS_POINTER_MAX) < bound &&
+            pointers++ < POINTERS_MAX) {
+            behind = behind != 0 ? behind : at + 2;
+            at = bound = wire_get16(j->packet + at) & DNS_POINTER_MAX;
+            continue;
+        }
+        if (n > DNS_LABEL_MAX || at + 1 + n > j->len || len + 1 + n > DNS_NAME_MAX) {
+            j->is_bad = true;
+            return;
+        }
+        memcpy(name->wire + len, j->packet + at, 1U + n);
+        len += 1U + n;
+        at += 1U + n;
+    }
+    name->len = (uint8_t)len;
+    j->at = behind != 0 ? behind : at;
+}
+
+static void rename_one(struct job *j, struct dns_name *name)
+{
+    const struct dns_name *from = j->r->from, *to = j->r->to;
+    struct dns_name folded = *name;
+    dns_name_fold_exact(&folded);
+    if (!dns_name_is_under(&folded, from) || (j->r->is_whole && name->len != from->len))
+        return;
+    size_t kept = (size_t)name->len - from->len;
+    if (kept + to->len > DNS_NAME_MAX) {
+        j->out.failed = true; /* nobody could ask for it */
+        return;
+    }
+    memcpy(name->wire + kept, to->wire, to->len);
+    name->len = (uint8_t)(kept + to->len);
+}
+
+static void take_name(struct job *j, struct dns_name *name)
+{
+    name->len = 1;
+    name->wire[0] = 0;
+    read_name(j, name);
+    if (!j->is_bad)
+        rename_one(j, name);
+}
+
+static void put_owner(struct job *j, const struct dns_name *name)
+{
+    const uint8_t *question = j->question;
+    size_t at = 0, q = 0;
+    while (name->wire[at] != 0 &&
+           (name->len - at != j->question_len - q || memcmp(name->wire + at, question + q, name->len - at) != 0))
+        if (name->len - at >= j->question_len - q)
+            at += 1U + name->wire[at];
+        else
+            q += 1U + question[q];
+    wire_write(&j->out, name->wire, at);
+    if (name->wire[at] != 0)
+        wire_write_u16(&j->out, (uint16_t)(0xc000 | (DNS_HEADER_LEN + q)));
+    else
+        wire_write_u8(&j->out, 0);
+}
+
+/* Bytes before the names in a record of the type, and how many there are. */
+static uint8_t names_at(uint16_t type, int *n)
+{
+    *n = type == DNS_SOA ? 2 : 1;
+    switch (type) {
+    case DNS_NS:
+    case DNS_CNAME:
+    case DNS_SOA:
+    case DNS_PTR:
+    case DNS_DNAME:
+        return 0;
+    case DNS_MX:
+        return 2;
+    case DNS_SRV:
+        return 6;
+    default:
+        return COPIED;
+    }
+}
+
+static void take_rdata(struct job *j, uint16_t type, size_t end)
+{
+    struct dns_name name;
+    int n;
+    uint8_t before = names_at(type, &n);
+    if (before != COPIED && before <= end - j->at) {
+        wire_write(&j->out, j->packet + j->at, before);
+        j->at += before;
+        for (int i = 0; i < n && !j->is_bad; i++) {
+            take_name(j, &name);
+            wire_write(&j->out, name.wire, name.len);
+        }
+    }
+    j->is_bad |= j->at > end;
+    if (!j->is_bad)
+        wire_write(&j->out, j->packet + j->at, end - j->at);
+}
+
+/* From owner to data. */
+static void take_fields(struct job *j, const struct dns_name *owner, uint16_t type, size_t end)
+{
+    uint8_t fixed[DNS_RR_FIXED];
+    memcpy(fixed, j->packet + j->at, sizeof(fixed));
+    if (type != DNS_OPT && wire_get32(fixed + 4) > j->r->ttl_max_s)
+        wire_put32(fixed + 4, j->r->ttl_max_s);
+    put_owner(j, owner);
+    wire_write(&j->out, fixed, sizeof(fixed));
+    uint8_t *data = j->out.at;
+    j->at += sizeof(fixed);
+    take_rdata(j, type, end);
+    if (!j->out.failed)
+        wire_put16(data - 2, (uint16_t)(j->out.at - data));
+}
+
+/* False: it is left out. */
+static bool take_record(struct job *j)
+{
+    const struct wire_writer before = j->out;
+    struct dns_name owner;
+    take_name(j, &owner);
+    j->is_bad |= j->len - j->at < DNS_RR_FIXED;
+    if (j->is_bad)
+        return false;
+    uint16_t type = wire_get16(j->packet + j->at);
+    size_t end = j->at + DNS_RR_FIXED + wire_get16(j->packet + j->at + 8);
+    j->is_bad |= end > j->len;
+    if (j->is_bad)
+        return false;
+    take_fields(j, &owner, type, end);
+    j->at = end;
+    size_t room = (size_t)(j->out.end - j->out.at);
+    bool is_kept = !j->out.failed && (type == DNS_OPT ? !j->r->has_no_opt : room >= j->opt_room);
+    if (!is_kept)
+        j->out = before;
+    return is_kept;
+}
+
+static void take_section(struct job *j, size_t count_at, uint8_t *out)
+{
+    uint16_t n = wire_get16(j->packet + count_at), kept = 0;
+    for (uint16_t i = 0; i < n && !j->is_bad; i++)
+        kept += take_record(j);
+    wire_put16(out + count_at, kept);
+    if (count_at == 6 && kept < n && !j->r->is_tcp)
+        out[2] |= DNS_TC >> 8;
+}
+
+size_t forward_rename(const struct forward_renaming *r, const uint8_t *packet, size_t len, uint8_t *out, size_t cap)
+{
+    struct job j = {.r = r, .packet = packet, .len = len, .at = DNS_HEADER_LEN, .out = wire_writer(out, cap)};
+    struct dns_name question;
+    if (len < DNS_HEADER_LEN || wire_get16(packet + 4) != 1)
+        return 0;
+    wire_write(&j.out, packet, DNS_HEADER_LEN);
+    take_name(&j, &question);
+    if (j.is_bad || len - j.at < 4)
+        return 0;
+    wire_write(&j.out, question.wire, question.len);
+    wire_write(&j.out, packet + j.at, 4);
+    if (j.out.failed)
+        return 0;
+    j.at += 4;
+    j.question = out + DNS_HEADER_LEN;
+    j.question_len = question.len;
+    j.opt_room = wire_get16(packet + 10) > 0 && !r->has_no_opt ? OPT_ROOM : 0;
+    for (size_t count_at = 6; count_at <= 10; count_at += 2)
+        take_section(&j, count_at, out);
+    return j.is_bad ? 0 : (size_t)(j.out.at - out);
+}
+
+/* ── turns ── */
+
+/* How often the record at hand is to be the first; 0: it stays where it is. `*priority`: of the first SRV record. */
+static uint32_t take_weight(struct wire_reader *r, uint16_t type, const uint8_t **priority)
+{
+    const uint8_t *data, *fixed = wire_take_record(r, &data);
+    if (fixed == NULL || wire_get16(fixed) != type || (type == DNS_SRV && wire_get16(fixed + 8) < 6))
+        return 0;
+    if (type != DNS_SRV)
+        return type == DNS_A || type == DNS_AAAA;
+    *priority = *priority != NULL ? *priority : data;
+    return memcmp(data, *priority, 2) == 0 ? wire_get16(data + 2) + 1U : 0;
+}
+
+static void reverse(uint8_t *from, uint8_t *to)
+{
+    while (from < to) {
+        uint8_t byte = *from;
+        *from++ = *--to;
+        *to = byte;
+    }
+}
+
+void forward_rename_turn(uint8_t *packet, size_t len, uint64_t seed)
+{
+    struct wire_reader r = wire_reader(packet + DNS_HEADER_LEN, len - DNS_HEADER_LEN);
+    struct rng rng = {.state = seed};
+    const uint8_t *priority = NULL;
+    uint64_t sum = 0;
+    wire_skip_name(&r);
+    uint16_t type = wire_u16(&r);
+    wire_take(&r, 2);
+    uint8_t *begin = packet + (r.at - packet), *first = begin, *end = begin;
+    for (uint16_t n = wire_get16(packet + 6); n > 0; n--) {
+        uint32_t weight = take_weight(&r, type, &priority);
+        if (weight == 0)
+            break;
+        sum += weight;
+        if (rng_u64(&rng) % sum < weight)
+            first = end;
+        end = packet + (r.at - packet);
+    }
+    reverse(begin, first);
+    reverse(first, end);
+    reverse(begin, end);
+}

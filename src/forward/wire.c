@@ -1,0 +1,363 @@
+/* Reads and writes what the forwarder sends and gets. An answer is believed by its head alone: flags and question; what
+ * follows goes on as it came, and is the client's to judge. */
+#include "forward/wire.h"
+
+#include <string.h>
+
+#include "base/rng.h"
+#include "dns/wire.h"
+
+#define EDE_LEN 6 /* the option: code, length, info code */
+
+void forward_query_make(struct forward_query *out, const struct question *q, const uint8_t *packet, bool is_tcp)
+{
+    out->is_tcp = is_tcp;
+    out->len = out->end = q->end;
+    memcpy(out->bytes + DNS_HEADER_LEN, q->exact, q->name_len);
+    memcpy(out->bytes + q->end - 4, packet + q->end - 4, 4);
+    memset(out->bytes, 0, DNS_HEADER_LEN);
+    wire_put16(out->bytes + 2, q->flags & (DNS_RD | DNS_AD | DNS_CD));
+    wire_put16(out->bytes + 4, 1);
+    if (!q->has_opt)
+        return;
+    forward_query_extend(out);
+    wire_put16(out->bytes + out->end + 7, q->is_do ? DNS_EDNS_DO : 0);
+}
+
+void forward_query_extend(struct forward_query *q)
+{
+    if (q->len > q->end)
+        return;
+    uint8_t *opt = q->bytes + q->end;
+    memset(opt, 0, DNS_OPT_LEN);
+    wire_put16(opt + 1, DNS_OPT);
+    wire_put16(opt + 3, DNS_UDP_MAX);
+    wire_put16(q->bytes + 10, 1);
+    q->len += DNS_OPT_LEN;
+}
+
+bool forward_query_move(const struct forward_query *q, size_t n, const struct dns_name *to, struct forward_query *out)
+{
+    size_t kept = (size_t)q->end - 4 - n;
+    if (kept + to->len > DNS_HEADER_LEN + DNS_NAME_MAX)
+        return false;
+    memcpy(out->bytes, q->bytes, kept);
+    out->bytes[2] &= (uint8_t) ~(DNS_RD >> 8);
+    memcpy(out->bytes + kept, to->wire, to->len);
+    memcpy(out->bytes + kept + to->len, q->bytes + q->end - 4, 4U + q->len - q->end);
+    out->is_tcp = q->is_tcp;
+    out->end = (uint16_t)(kept + to->len + 4);
+    out->len = (uint16_t)(out->end + q->len - q->end);
+    return true;
+}
+
+bool forward_query_is_same(const struct forward_query *a, const struct forward_query *b)
+{
+    return a->is_tcp == b->is_tcp && a->len == b->len && memcmp(a->bytes, b->bytes, a->len) == 0;
+}
+
+static bool is_letter(uint8_t byte)
+{
+    return (byte | 0x20) >= 'a' && (byte | 0x20) <= 'z';
+}
+
+/* Length octets are below 64: they are no letters. */
+void forward_query_mix(const struct forward_query *q, uint64_t seed, uint8_t out[FORWARD_QUERY_MAX])
+{
+    struct rng rng = {.state = seed};
+    uint64_t bits = 0;
+    memcpy(out, q->bytes, q->len);
+    for (size_t i = 0; seed != 0 && i < forward_query_name_len(q); i++) {
+        bits = i % 64 == 0 ? rng_u64(&rng) : bits >> 1;
+        uint8_t *at = out + DNS_HEADER_LEN + i;
+        if (is_letter(*at))
+            *at ^= (uint8_t)((bits & 1) << 5);
+    }
+}
+
+struct forward_spelling forward_spelling_read(const struct forward_query *q, const uint8_t *packet)
+{
+    struct forward_spelling s = {{0}};
+    for (size_t i = 0; i < forward_query_name_len(q); i++)
+        s.upper[i / 64] |= (uint64_t)(packet[DNS_HEADER_LEN + i] != q->bytes[DNS_HEADER_LEN + i]) << i % 64;
+    return s;
+}
+
+void forward_spelling_write(const struct forward_spelling *s, const struct forward_query *q, uint8_t *packet)
+{
+    for (size_t i = 0; i < forward_query_name_len(q); i++)
+        packet[DNS_HEADER_LEN + i] = q->bytes[DNS_HEADER_LEN + i] ^ (uint8_t)((s->upper[i / 64] >> i % 64 & 1) << 5);
+}
+
+static bool is_same_name(const uint8_t *a, const uint8_t *b, size_t len)
+{
+    for (size_t i = 0; i < len; i++)
+        if (a[i] != b[i] && ((a[i] ^ b[i]) != 0x20 || !is_letter(a[i])))
+            return false;
+    return true;
+}
+
+bool forward_is_answer(const struct forward_query *q, uint64_t seed, uint8_t *packet, size_t len)
+{
+    uint8_t sent[FORWARD_QUERY_MAX];
+    if (len < q->end || (wire_get16(packet + 2) & (DNS_QR | DNS_OPCODE_MASK)) != DNS_QR || wire_get16(packet + 4) != 1)
+        return false;
+    size_t name_len = forward_query_name_len(q);
+    forward_query_mix(q, seed, sent);
+    bool is_ours = seed != 0 ? memcmp(packet + DNS_HEADER_LEN, sent + DNS_HEADER_LEN, name_len) == 0
+                             : is_same_name(packet + DNS_HEADER_LEN, sent + DNS_HEADER_LEN, name_len);
+    if (!is_ours || memcmp(packet + q->end - 4, q->bytes + q->end - 4, 4) != 0)
+        return false;
+    packet[3] |= DNS_RA;
+    return true;
+}
+
+bool forward_is_bare_error(const uint8_t *packet, size_t len)
+{
+    uint16_t flags = len >= DNS_HEADER_LEN ? wire_get16(packet + 2) : 0, rcode = flags & DNS_RCODE_MASK;
+    return (flags & DNS_QR) != 0 && wire_get16(packet + 4) == 0 && wire_get16(packet + 6) == 0 &&
+           (rcode == DNS_FORMERR || rcode == DNS_SERVFAIL || rcode == DNS_NOTIMP || rcode == DNS_REFUSED);
+}
+
+/* The fixed part of the OPT that an answer ends with; NULL: there is none. */
+static const uint8_t *find_opt(const uint8_t *packet, size_t len)
+{
+    struct wire_reader r = wire_reader(packet + DNS_HEADER_LEN, len - DNS_HEADER_LEN);
+    uint32_t n = (uint32_t)wire_get16(packet + 6) + wire_get16(packet + 8) + wire_get16(packet + 10);
+    const uint8_t *fixed = NULL, *rdata;
+    wire_skip_name(&r);
+    wire_take(&r, 4);
+    for (uint32_t i = 0; i < n && !r.failed; i++)
+        fixed = wire_take_record(&r, &rdata);
+    return r.failed || r.at != r.end || fixed == NULL || wire_get16(fixed) != DNS_OPT ? NULL : fixed;
+}
+
+int forward_ede(const uint8_t *packet, size_t len)
+{
+    const uint8_t *opt = find_opt(packet, len);
+    struct wire_reader r = wire_reader(packet + len, 0);
+    if (opt != NULL)
+        r = wire_reader(opt + DNS_RR_FIXED, wire_get16(opt + 8));
+    while (r.at < r.end && !r.failed) {
+        uint16_t code = wire_u16(&r), option_len = wire_u16(&r);
+        const uint8_t *option = wire_take(&r, option_len);
+        if (code == DNS_OPTION_EDE && option != NULL && option_len >= 2)
+            return wire_get16(option);
+    }
+    return -1;
+}
+
+bool forward_has_records(const uint8_t *packet, size_t len)
+{
+    struct wire_reader r = wire_reader(packet + DNS_HEADER_LEN, len - DNS_HEADER_LEN);
+    const uint8_t *last = NULL, *rdata;
+    wire_skip_name(&r);
+    uint16_t type = wire_u16(&r);
+    wire_take(&r, 2);
+    for (uint16_t n = wire_get16(packet + 6); n > 0 && !r.failed; n--)
+        last = wire_take_record(&r, &rdata);
+    return last != NULL && (wire_get16(last) != DNS_CNAME || type == DNS_CNAME);
+}
+
+size_t forward_add_option(uint8_t *packet, size_t len, size_t cap, const uint8_t *option, size_t option_len)
+{
+    const uint8_t *opt = cap - len < option_len ? NULL : find_opt(packet, len);
+    if (opt == NULL)
+        return len;
+    wire_put16(packet + (opt - packet) + 8, (uint16_t)(wire_get16(opt + 8) + option_len));
+    memcpy(packet + len, option, option_len);
+    return len + option_len;
+}
+
+/* ── answers of our own ── */
+
+/* Header and question; records follow. */
+static struct wire_writer begin(const struct forward_query *q, const struct forward_status *status, uint8_t *out)
+{
+    uint16_t copied = wire_get16(q->bytes + 2) & (DNS_RD | DNS_CD);
+    memcpy(out, q->bytes, q->end);
+    wire_put16(out, status->id);
+    wire_put16(out + 2, (uint16_t)(DNS_QR | DNS_RA | copied | status->flags | status->rcode));
+    wire_put16(out + 10, 0);
+    return wire_writer(out + q->end, (size_t)DNS_UDP_MIN - q->end);
+}
+
+static size_t end(const struct forward_query *q, int ede, uint8_t *out, struct wire_writer *w)
+{
+    if (q->len > q->end) {
+        wire_write(w, q->bytes + q->end, DNS_OPT_LEN);
+        wire_put16(out + 10, 1);
+        if (ede >= 0) {
+            wire_put16(w->at - 2, EDE_LEN);
+            wire_write_u16(w, DNS_OPTION_EDE);
+            wire_write_u16(w, 2);
+            wire_write_u16(w, (uint16_t)ede);
+        }
+    }
+    return (size_t)(w->at - out);
+}
+
+size_t forward_write_status(const struct forward_query *q, const struct forward_status *status, uint8_t *out)
+{
+    struct wire_writer w = begin(q, status, out);
+    /* RFC 6891 section 7: without an OPT the client knows that it may ask without one */
+    if (status->rcode == DNS_FORMERR)
+        return q->end;
+    return end(q, status->ede, out, &w);
+}
+
+/* ── names that never leave this host ── */
+
+enum kept_kind {
+    KEPT_LOOPBACK, /* it and all below it are this host */
+    KEPT_MISSING,  /* neither it nor anything below it exists in DNS */
+    KEPT_PARENT,   /* it exists, for domains of ours may be directly below it (RFC 8020); nothing else is */
+    KEPT_EMPTY,    /* it exists, and nothing below it does */
+};
+
+struct forward_kept {
+    enum kept_kind kind;
+    const char *domain; /* in wire form; the root's byte is the string's end */
+};
+
+/* clang-format off */
+#define V4(labels) labels "\7in-addr\4arpa"
+#define V6(labels) labels "\3ip6\4arpa"
+#define ZERO8      "\1" "0" "\1" "0" "\1" "0" "\1" "0" "\1" "0" "\1" "0" "\1" "0" "\1" "0"
+#define ZERO31     ZERO8 ZERO8 ZERO8 "\1" "0" "\1" "0" "\1" "0" "\1" "0" "\1" "0" "\1" "0" "\1" "0"
+
+static const struct forward_kept table[] = {
+    {KEPT_LOOPBACK, "\11localhost"}, /* RFC 6761 section 6.3 */
+    {KEPT_MISSING, "\7invalid"},     /* section 6.4 */
+    {KEPT_PARENT, "\5local"},        /* RFC 6762 section 22.1 */
+    {KEPT_MISSING, "\5onion"},       /* RFC 7686 section 2 */
+    /* RFC 6303 section 4, and RFC 7793 for 100.64.0.0/10, which is left to the upstreams: providers use it */
+    {KEPT_EMPTY, V4("\2" "10")},
+    {KEPT_EMPTY, V4("\2" "16\3" "172")},
+    {KEPT_EMPTY, V4("\2" "17\3" "172")},
+    {KEPT_EMPTY, V4("\2" "18\3" "172")},
+    {KEPT_EMPTY, V4("\2" "19\3" "172")},
+    {KEPT_EMPTY, V4("\2" "20\3" "172")},
+    {KEPT_EMPTY, V4("\2" "21\3" "172")},
+    {KEPT_EMPTY, V4("\2" "22\3" "172")},
+    {KEPT_EMPTY, V4("\2" "23\3" "172")},
+    {KEPT_EMPTY, V4("\2" "24\3" "172")},
+    {KEPT_EMPTY, V4("\2" "25\3" "172")},
+    {KEPT_EMPTY, V4("\2" "26\3" "172")},
+    {KEPT_EMPTY, V4("\2" "27\3" "172")},
+    {KEPT_EMPTY, V4("\2" "28\3" "172")},
+    {KEPT_EMPTY, V4("\2" "29\3" "172")},
+    {KEPT_EMPTY, V4("\2" "30\3" "172")},
+    {KEPT_EMPTY, V4("\2" "31\3" "172")},
+    {KEPT_EMPTY, V4("\3" "168\3" "192")},
+    {KEPT_EMPTY, V4("\1" "0")},
+    {KEPT_EMPTY, V4("\3" "127")},
+    {KEPT_EMPTY, V4("\3" "254\3" "169")},
+    {KEPT_EMPTY, V4("\1" "2\1" "0\3" "192")},
+    {KEPT_EMPTY, V4("\3" "100\2" "51\3" "198")},
+    {KEPT_EMPTY, V4("\3" "113\1" "0\3" "203")},
+    {KEPT_EMPTY, V4("\3" "255\3" "255\3" "255\3" "255")},
+    {KEPT_EMPTY, V6("\1" "0" ZERO31)},
+    {KEPT_EMPTY, V6("\1" "1" ZERO31)},
+    {KEPT_EMPTY, V6("\1" "d\1" "f")},
+    {KEPT_EMPTY, V6("\1" "8\1" "e\1" "f")},
+    {KEPT_EMPTY, V6("\1" "9\1" "e\1" "f")},
+    {KEPT_EMPTY, V6("\1" "a\1" "e\1" "f")},
+    {KEPT_EMPTY, V6("\1" "b\1" "e\1" "f")},
+    {KEPT_EMPTY, V6("\1" "8\1" "b\1" "d\1" "0\1" "1\1" "0\1" "0\1" "2")},
+};
+/* clang-format on */
+
+/* Only names below these are in the table: most others are done with after one look. */
+static bool is_top_of_table(const uint8_t *exact, size_t len)
+{
+    static const char *const tops[] = {"\11localhost", "\7invalid", "\5local", "\5onion", "\4arpa"};
+    for (size_t i = 0; i < sizeof(tops) / sizeof(tops[0]); i++) {
+        size_t top_len = strlen(tops[i]) + 1;
+        if (len >= top_len && memcmp(exact + len - top_len, tops[i], top_len) == 0)
+            return true;
+    }
+    return false;
+}
+
+const struct forward_kept *forward_kept_find(const uint8_t *exact, size_t len, size_t *at)
+{
+    if (!is_top_of_table(exact, len))
+        return NULL;
+    for (*at = 0; exact[*at] != 0; *at += (size_t)exact[*at] + 1)
+        for (size_t i = 0; i < sizeof(table) / sizeof(table[0]); i++)
+            if (strlen(table[i].domain) + 1 == len - *at && memcmp(exact + *at, table[i].domain, len - *at) == 0)
+                return &table[i];
+    return NULL;
+}
+
+#define KEPT_TTL_S    10800 /* RFC 6303 section 3, as are the other numbers of its SOA */
+#define REVERSE_TTL_S 5     /* an instance may be registered at the address at any time */
+
+static void write_loopback(struct wire_writer *w, uint16_t type)
+{
+    static const uint8_t v4[] = {127, 0, 0, 1}, v6[16] = {[15] = 1};
+    uint16_t len = type == DNS_A ? sizeof(v4) : sizeof(v6);
+    wire_write_u16(w, 0xc000 | DNS_HEADER_LEN);
+    wire_write_u16(w, type);
+    wire_write_u16(w, DNS_IN);
+    wire_write_u32(w, KEPT_TTL_S);
+    wire_write_u16(w, len);
+    wire_write(w, type == DNS_A ? v4 : v6, len);
+}
+
+static void write_soa(struct wire_writer *w, uint16_t apex, uint32_t ttl_s)
+{
+    static const char mailbox[] = "\6nobody\7invalid";
+    const uint32_t numbers[] = {1, 3600, 1200, 604800, ttl_s};
+    wire_write_u16(w, apex);
+    wire_write_u16(w, DNS_SOA);
+    wire_write_u16(w, DNS_IN);
+    wire_write_u32(w, ttl_s);
+    wire_write_u16(w, 2 + sizeof(mailbox) + sizeof(numbers));
+    wire_write_u16(w, apex);
+    wire_write(w, mailbox, sizeof(mailbox));
+    for (size_t i = 0; i < sizeof(numbers) / sizeof(numbers[0]); i++)
+        wire_write_u32(w, numbers[i]);
+}
+
+/* The name server of an empty zone is itself. */
+static void write_ns(struct wire_writer *w, uint16_t apex, uint32_t ttl_s)
+{
+    wire_write_u16(w, apex);
+    wire_write_u16(w, DNS_NS);
+    wire_write_u16(w, DNS_IN);
+    wire_write_u32(w, ttl_s);
+    wire_write_u16(w, 2);
+    wire_write_u16(w, apex);
+}
+
+/* Part of an address, so that an instance's may be below it: to deny that would deny them, too (RFC 8020). */
+static bool is_partial(const struct forward_query *q, const struct forward_kept *kept)
+{
+    unsigned n = 0, all = strstr(kept->domain, "\3ip6") != NULL ? 34 : 6;
+    for (size_t at = DNS_HEADER_LEN; q->bytes[at] != 0; at += 1U + q->bytes[at])
+        n++;
+    return n < all;
+}
+
+size_t forward_write_kept(const struct forward_query *q, uint16_t id, const struct forward_kept *kept, size_t at,
+                          uint8_t *out)
+{
+    uint16_t type = wire_get16(q->bytes + q->end - 4), apex = (uint16_t)(0xc000 | (DNS_HEADER_LEN + at));
+    bool is_empty = kept->kind == KEPT_EMPTY;
+    bool has_address = kept->kind == KEPT_LOOPBACK && (type == DNS_A || type == DNS_AAAA);
+    bool has_apex = is_empty && at == 0 && (type == DNS_SOA || type == DNS_NS);
+    bool exists =
+        kept->kind == KEPT_LOOPBACK || (at == 0 && kept->kind != KEPT_MISSING) || (is_empty && is_partial(q, kept));
+    struct forward_status status = {.id = id, .flags = FORWARD_OURS, .rcode = exists ? DNS_NOERROR : DNS_NXDOMAIN};
+    struct wire_writer w = begin(q, &status, out);
+    if (has_address)
+        write_loopback(&w, type);
+    else if (has_apex && type == DNS_NS)
+        write_ns(&w, apex, REVERSE_TTL_S);
+    else
+        write_soa(&w, apex, is_empty ? REVERSE_TTL_S : KEPT_TTL_S);
+    wire_put16(out + (has_address || has_apex ? 6 : 8), 1);
+    return end(q, -1, out, &w);
+}

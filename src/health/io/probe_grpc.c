@@ -1,0 +1,214 @@
+/* grpc.health.v1: asks a server how one of its services is.
+ *
+ * The happy path: a connection of its own for each probe, one call, SERVING. Connections are not kept: a server that
+ * takes no new ones is not healthy, and an idle one could only be known to live by pings, for which servers hang up.
+ *
+ * What can go wrong: every answer but SERVING is critical, with words for it; so is a server that knows no such
+ * service, or nothing of the protocol. What this host lacks (descriptors, ports, memory, a readable ca_file) is
+ * CHECK_NONE: it says nothing about the instance. */
+#include "health/io/probe_grpc.h"
+
+#include <arpa/inet.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/clock.h"
+#include "base/duration.h"
+#include "base/list.h"
+#include "health/io/lookups.h"
+#include "net/grpc.h"
+#include "proto/health.pb-c.h"
+
+#define ANSWER_MAX 4096
+#define LATER_MS   1000 /* the probe's own timeout comes first */
+#define PATH       "/grpc.health.v1.Health/Check"
+
+enum { SERVING = 1, NOT_SERVING = 2, SERVICE_UNKNOWN = 3 };
+
+struct probe_grpc {
+    struct ev_loop *loop;
+    char *ca_file;
+    /* by is_insecure; NULL until the first probe that needs it: to read all trusted certificates takes 10 ms */
+    struct tls *tls[2];
+    struct list running;
+    struct lookups *lookups;
+    probe_done_fn *done;
+    void *arg;
+};
+
+struct probe {
+    struct list link;
+    struct probe_grpc *owner;
+    uint64_t id;
+    const struct check_spec *spec;
+    struct grpc *grpc;
+    ev_timer timeout; /* of all of it */
+    size_t len;
+    uint8_t request[CHECK_PATH_MAX + 8];
+};
+
+static void probe_free(struct probe *p)
+{
+    ev_timer_stop(p->owner->loop, &p->timeout);
+    list_remove(&p->link);
+    grpc_free(p->grpc);
+    free(p);
+}
+
+static void finish(struct probe *p, enum check_status status, const char *output)
+{
+    struct probe_grpc *owner = p->owner;
+    uint64_t id = p->id;
+    probe_free(p);
+    owner->done(owner->arg, id, status, output);
+}
+
+static void on_timeout(struct ev_loop *loop, ev_timer *timer, int events)
+{
+    struct probe *p = timer->data;
+    char text[64], timeout[DURATION_TEXT_MAX];
+    if (grpc_is_resolving(p->grpc))
+        lookups_leave(p->owner->lookups, clock_mono_ms());
+    snprintf(text, sizeof(text), "timeout after %s", duration_format(p->spec->timeout_ms, timeout));
+    finish(p, CHECK_CRITICAL, text);
+}
+
+/* ── the call ── */
+
+static int status_of(const struct grpc_end *end)
+{
+    Pb__HealthCheckResponse *m = pb__health_check_response__unpack(NULL, end->len, end->answer);
+    int status = m != NULL ? m->status : -1;
+    if (m != NULL)
+        pb__health_check_response__free_unpacked(m, NULL);
+    return status;
+}
+
+static void on_ended(void *arg, const struct grpc_end *end)
+{
+    struct probe *p = arg;
+    char text[ERR_TEXT_MAX];
+    int status = end->status == GRPC_OK ? status_of(end) : end->status == GRPC_NOT_FOUND ? SERVICE_UNKNOWN : -1;
+    if (status == SERVING) {
+        finish(p, CHECK_PASSING, "SERVING");
+        return;
+    }
+    if (status == SERVICE_UNKNOWN)
+        snprintf(text, sizeof(text), "the server knows no service \"%.128s\"", p->spec->path);
+    else if (end->status == GRPC_UNIMPLEMENTED)
+        snprintf(text, sizeof(text), "the server has no grpc.health.v1");
+    else if (end->status == GRPC_OK)
+        snprintf(text, sizeof(text), "%s", status == NOT_SERVING ? "NOT_SERVING" : "neither SERVING nor NOT_SERVING");
+    else
+        snprintf(text, sizeof(text), "%s", end->why);
+    finish(p, CHECK_CRITICAL, text);
+}
+
+static void on_opened(void *arg)
+{
+    struct probe *p = arg;
+    if (!grpc_is_ready(p->grpc)) { /* its greeting was also its goodbye */
+        finish(p, CHECK_CRITICAL, "the server is about to end");
+        return;
+    }
+    struct grpc_request r = {
+        .path = PATH, .message = p->request, .len = p->len, .timeout_ms = p->spec->timeout_ms + LATER_MS};
+    if (grpc_call(p->grpc, &r, &(struct grpc_handler){.arg = p, .ended = on_ended}) == NULL)
+        finish(p, CHECK_NONE, "no memory");
+}
+
+static void on_closed(void *arg, int code, const char *why)
+{
+    finish(arg, code == ERR_LIMIT ? CHECK_NONE : CHECK_CRITICAL, why);
+}
+
+/* ── the connection ── */
+
+static int trust(struct probe_grpc *g, const struct check_spec *spec, struct tls **out, struct err *e)
+{
+    *out = NULL;
+    if (spec->type == CHECK_GRPC)
+        return 0;
+    struct tls **t = &g->tls[spec->is_insecure];
+    int rc = *t != NULL ? 0 : tls_new(&(struct tls_files){.ca = g->ca_file, .is_insecure = spec->is_insecure}, t, e);
+    *out = *t;
+    return rc;
+}
+
+static int open_probe(struct probe_grpc *g, const struct probe_job *job, struct probe *p, struct err *e)
+{
+    const struct check_spec *spec = job->spec;
+    const struct description *d = job->desc;
+    char address[ADDRESS_TEXT_MAX];
+    struct grpc_options o = {.loop = g->loop,
+                             .host = spec->host,
+                             .port = spec->port != 0 ? spec->port : d->port,
+                             .open_ms = spec->timeout_ms + LATER_MS,
+                             .hold_max = ANSWER_MAX};
+    if (spec->host[0] == '\0') {
+        o.host = description_target(d, job->resolved, address);
+        o.server_name = d->has_host ? d->more->host : NULL;
+    }
+    int rc = trust(g, spec, &o.tls, e);
+    if (rc != 0)
+        return rc;
+    struct grpc_hooks hooks = {.arg = p, .opened = on_opened, .closed = on_closed};
+    rc = grpc_new(&o, &hooks, &p->grpc);
+    return rc == 0 ? 0 : err_set(e, rc, "%s", err_meaning(rc));
+}
+
+int probe_grpc_start(struct probe_grpc *g, const struct probe_job *job, struct err *e)
+{
+    struct probe *p = calloc(1, sizeof(*p));
+    if (p == NULL)
+        return err_set(e, ERR_NOMEM, "no memory for a probe");
+    Pb__HealthCheckRequest m;
+    pb__health_check_request__init(&m);
+    m.service = (char *)(uintptr_t)job->spec->path;
+    p->len = pb__health_check_request__pack(&m, p->request);
+    p->owner = g;
+    p->id = job->probe;
+    p->spec = job->spec;
+    ev_timer_init(&p->timeout, on_timeout, job->spec->timeout_ms / 1e3, 0.);
+    p->timeout.data = p;
+    ev_now_update(g->loop); /* relative to now, not to the beginning of a long turn */
+    ev_timer_start(g->loop, &p->timeout);
+    list_push(&g->running, &p->link);
+    int rc = open_probe(g, job, p, e);
+    if (rc != 0)
+        probe_free(p);
+    return rc;
+}
+
+/* ── life ── */
+
+int probe_grpc_new(const struct prober_options *o, struct probe_grpc **out)
+{
+    struct probe_grpc *g = calloc(1, sizeof(*g));
+    if (g == NULL)
+        return ERR_NOMEM;
+    list_init(&g->running);
+    g->loop = o->loop;
+    g->lookups = o->lookups;
+    g->done = o->done;
+    g->arg = o->arg;
+    if (o->ca_file != NULL && (g->ca_file = strdup(o->ca_file)) == NULL) {
+        free(g);
+        return ERR_NOMEM;
+    }
+    *out = g;
+    return 0;
+}
+
+void probe_grpc_free(struct probe_grpc *g)
+{
+    if (g == NULL)
+        return;
+    while (!list_is_empty(&g->running))
+        probe_free(CONTAINER_OF(g->running.next, struct probe, link));
+    tls_free(g->tls[0]);
+    tls_free(g->tls[1]);
+    free(g->ca_file);
+    free(g);
+}

@@ -1,0 +1,234 @@
+/* GET /v1/events: changes as server-sent events (the HTML standard, section 9.2).
+ *
+ *     event: reset      forget what you know: a snapshot follows       } at the beginning, and where the
+ *     event: present    an instance that is there                      } history does not reach any more
+ *     event: live       the state of this revision is complete
+ *     event: change     what happened, with the old and the new state; its id is the revision to go on from
+ *     event: guard      the guard of a service began or ended, so that others are in the answers; it has no revision
+ *
+ * A stream keeps a revision and, during a snapshot, where it stopped; never a queue, so a slow reader costs no memory.
+ * At rest it waits for its service, and is woken by nothing else but the time of its next comment, which shows the
+ * reader, and whatever stands between, that the connection lives.
+ *
+ * What can go wrong: the history has lost what comes next. The reader then gets a snapshot and needs to do nothing. */
+#include <inttypes.h>
+#include <stdlib.h>
+
+#include "http/api/api.h"
+
+#define COMMENT_MS 25000 /* proxies close what is silent for a minute, or half of one */
+#define STEP_MS    1000  /* comments that are due in it are written at once, for the library looks at all who sleep */
+#define SCAN_MAX   4096  /* changes looked at per call: most may be of other services */
+#define NUMBER_LEN 19    /* digits */
+
+struct events {
+    struct http_stream stream;
+    struct http_call *call;
+    uint64_t revision;           /* what happened up to it is written */
+    uint64_t guards;             /* likewise, as server->guards counts */
+    struct registry_cursor walk; /* in_snapshot */
+    bool in_snapshot, owes_live;
+    uint32_t comment_ms;
+    char service[SERVICE_NAME_MAX + 1]; /* the only one, folded; "": all */
+};
+
+static void end_snapshot(struct events *v)
+{
+    if (v->in_snapshot)
+        registry_walk_end(&v->walk);
+    v->in_snapshot = false;
+}
+
+static void free_events(struct http_stream *s)
+{
+    struct events *v = CONTAINER_OF(s, struct events, stream);
+    end_snapshot(v);
+    free(v);
+}
+
+/* ── events ── */
+
+/* How many there are now, so that nobody has to count. */
+static void write_counts(struct json *j, const struct service *s)
+{
+    json_uint(j, "registered", s != NULL ? s->n_registered : 0);
+    json_uint(j, "served", s != NULL ? service_in_answers(s) : 0);
+    own_states(j, s);
+}
+
+/* An event of an instance; more members may follow before end_event. */
+static struct json begin_event(struct buf *out, const char *type, const char *kind, const struct change *c)
+{
+    buf_printf(out, "event: %s\ndata: ", type);
+    struct json j = json_begin(out, false);
+    json_open(&j, NULL, '{');
+    change_json(&j, kind, c);
+    return j;
+}
+
+static void end_event(struct json *j)
+{
+    json_close(j, '}');
+    buf_puts(j->out, "\n\n");
+}
+
+static void write_mark(struct buf *out, const char *type, uint64_t revision)
+{
+    buf_printf(out, "event: %s\ndata: {\"revision\":%" PRIu64 "}\n\n", type, revision);
+}
+
+static void write_change(struct events *v, const struct http_server *server, struct buf *out, const struct change *c)
+{
+    char folded[SERVICE_NAME_MAX + 1];
+    if ((v->service[0] != '\0' && strcmp(label_fold(c->service, folded), v->service) != 0) ||
+        !http_may(v->call, RIGHT_READ, c->service))
+        return;
+    buf_printf(out, "id: %" PRIu64 "\n", c->revision);
+    struct json j = begin_event(out, "change", change_kind_name(c->kind), c);
+    write_counts(&j, registry_service(server->parts->registry, c->service));
+    end_event(&j);
+}
+
+static void write_guard(struct events *v, const struct http_server *server, struct buf *out, const char *service)
+{
+    char folded[SERVICE_NAME_MAX + 1];
+    const struct service *s = registry_service(server->parts->registry, service);
+    if ((v->service[0] != '\0' && strcmp(label_fold(service, folded), v->service) != 0) ||
+        !http_may(v->call, RIGHT_READ, service))
+        return;
+    buf_puts(out, "event: guard\ndata: ");
+    struct json j = json_begin(out, false);
+    json_open(&j, NULL, '{');
+    json_text(&j, "service", service);
+    json_bool(&j, "guarded", s != NULL && s->is_guarded);
+    write_counts(&j, s);
+    end_event(&j);
+}
+
+/* ── the snapshot ── */
+
+static void begin_snapshot(struct events *v, const struct http_server *server, struct buf *out)
+{
+    struct registry *r = server->parts->registry;
+    end_snapshot(v);
+    v->in_snapshot = v->owes_live = true;
+    v->revision = registry_revision(r);
+    v->guards = server->guards.n;
+    write_mark(out, "reset", v->revision);
+    registry_walk(r, v->service[0] != '\0' ? registry_service(r, v->service) : NULL, &v->walk);
+}
+
+static struct instance *next_instance(struct events *v)
+{
+    for (unsigned n = 0; n < SCAN_MAX; n++) {
+        struct instance *i = registry_walk_instance(&v->walk);
+        if (i != NULL)
+            return i;
+        struct service *s = v->service[0] == '\0' ? registry_walk_service(&v->walk) : NULL;
+        if (s == NULL) {
+            end_snapshot(v);
+            return NULL;
+        }
+        if (!http_may(v->call, RIGHT_READ, s->name))
+            registry_walk_skip(&v->walk);
+    }
+    return NULL;
+}
+
+/* False: there is more, but not now. */
+static bool write_snapshot(struct events *v, const struct http_server *server, struct buf *out, size_t end)
+{
+    while (v->in_snapshot && out->len < end && !out->failed) {
+        const struct instance *i = next_instance(v);
+        if (i == NULL)
+            break;
+        struct change c = change_present(i, server->time->wall_us);
+        struct json j = begin_event(out, "present", "present", &c);
+        end_event(&j);
+    }
+    return !v->in_snapshot;
+}
+
+/* ── the stream ── */
+
+static enum http_pump pump(struct http_stream *s, const struct http_server *server, bool is_over, struct buf *out,
+                           size_t budget)
+{
+    struct events *v = CONTAINER_OF(s, struct events, stream);
+    const struct changes *changes = server->parts->changes;
+    size_t begin = out->len, end = begin + budget;
+    const struct change *c;
+    if (!changes_reach(changes, v->revision) || server->guards.n - v->guards > HTTP_GUARDS_KEPT)
+        begin_snapshot(v, server, out);
+    if (v->in_snapshot && !write_snapshot(v, server, out, end))
+        return HTTP_PUMP_MORE;
+    for (unsigned scanned = 0; (c = changes_after(changes, v->revision)) != NULL; scanned++) {
+        if (out->len >= end || out->failed || scanned == SCAN_MAX)
+            return HTTP_PUMP_MORE;
+        write_change(v, server, out, c);
+        v->revision = c->revision;
+    }
+    for (; v->guards < server->guards.n; v->guards++)
+        write_guard(v, server, out, server->guards.services[v->guards % HTTP_GUARDS_KEPT]);
+    if (registry_revision(server->parts->registry) > v->revision)
+        v->revision = registry_revision(server->parts->registry); /* changes that are not of an instance */
+    if (v->owes_live) {
+        buf_printf(out, "id: %" PRIu64 "\n", v->revision);
+        write_mark(out, "live", v->revision);
+        v->owes_live = false;
+    }
+    if (is_over && out->len == begin)
+        buf_puts(out, ":\n\n");
+    s->wait.until_ms = (server->time->now_ms + v->comment_ms) / STEP_MS * STEP_MS;
+    return HTTP_PUMP_CURRENT;
+}
+
+/* 0 if it is none. */
+static uint64_t read_number(const char *text)
+{
+    bool is_number = text != NULL && strlen(text) <= NUMBER_LEN && text[strspn(text, "0123456789")] == '\0';
+    return is_number ? strtoull(text, NULL, 10) : 0;
+}
+
+/* The revision to go on from; 0, which is older than any history, if none is given or it is none of ours. */
+static uint64_t first_revision(const struct http_call *call)
+{
+    const struct core_parts *parts = call->server->parts;
+    const char *id = call->request->last_event_id;
+    uint64_t from = read_number(id != NULL ? id : http_param(call, "from")),
+             last = read_number(http_param(call, "last"));
+    if (from > registry_revision(parts->registry))
+        return 0;
+    if (id != NULL || last == 0)
+        return from;
+    last = changes_before(parts->changes, last < UINT32_MAX ? (uint32_t)last : UINT32_MAX);
+    return from == 0 || last < from ? last : from;
+}
+
+enum http_outcome own_events(struct http_call *call)
+{
+    const char *service = http_param(call, "service");
+    struct err e;
+    if (service != NULL && service_name_check(service, &e) != 0)
+        return http_fail(call, 400, "%s", e.text);
+    if (!http_may(call, service != NULL ? RIGHT_READ : RIGHT_ANY, service))
+        return http_fail(call, 403, "Permission denied");
+    if (!http_reply_begin(call, 200, "text/event-stream"))
+        return HTTP_REPLIED;
+    http_reply_header(call->reply, "Cache-Control", "no-store");
+    http_reply_header(call->reply, "X-Accel-Buffering", "no");
+    struct events *v = calloc(1, sizeof(*v));
+    if (v == NULL)
+        return http_fail(call, 500, "%s", err_meaning(ERR_NOMEM));
+    v->stream = (struct http_stream){.pump = pump, .free = free_events};
+    v->call = call;
+    v->comment_ms = COMMENT_MS - rng_below(&call->server->rng, COMMENT_MS / 8); /* thousands that came together part */
+    v->owes_live = true;
+    v->stream.wait.topic = service != NULL ? TOPIC_SERVICE : TOPIC_ALL;
+    if (service != NULL)
+        memcpy(v->stream.wait.service, label_fold(service, v->service), strlen(service) + 1);
+    v->revision = first_revision(call);
+    v->guards = call->server->guards.n;
+    call->stream = &v->stream;
+    return HTTP_STREAM;
+}

@@ -1,0 +1,227 @@
+/* GET /v1/query: what a DNS query is answered here, and why. The answer is made by the very code that answers on port
+ * 53, with a reader of this thread's own; the reasons are the registry's.
+ *
+ *     ask ──► answer ──► text, reasons
+ *      ├──► not built yet: the next turn builds it, and the question is asked again
+ *      └──► other clusters are asked, which this thread cannot do: what this server has itself is told, and that they are
+ *
+ * What can go wrong: a name or a type that is none, or a name that only another cluster can answer. That no answer can
+ * be built for lack of memory shows as SERVFAIL, as it would in DNS. */
+#include "http/api/api.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "answer/answer.h"
+#include "dns/message.h"
+#include "dns/wire.h"
+
+#define EDNS_SIZE DNS_UDP_MAX
+#define TOLD_MAX  8 /* instances that are left out, by name */
+
+struct query {
+    struct dns_name name; /* as asked */
+    uint16_t type;
+    const char *type_name;
+    uint16_t flags; /* DNS_RD; 0: others may have the name, so the question is for what we have ourselves */
+    bool is_theirs; /* even that is not for us to say */
+    uint8_t round;
+    uint32_t wanted; /* asked again when the reader is served this; see answer/answer.h */
+    uint8_t packet[DNS_TCP_MAX];
+};
+
+static enum http_outcome begin(struct http_call *call)
+{
+    const char *name = http_param(call, "name"), *type = http_param(call, "type");
+    struct query *q = malloc(sizeof(*q));
+    struct err e;
+    if (q == NULL)
+        return http_fail(call, 500, "%s", err_meaning(ERR_NOMEM));
+    call->state = q;
+    call->free_state = free;
+    q->flags = DNS_RD;
+    q->is_theirs = false;
+    q->round = 0;
+    q->type_name = type != NULL && *type != '\0' ? type : "A";
+    q->type = message_type(q->type_name);
+    if (name == NULL || *name == '\0')
+        return http_fail(call, 400, "which name? ?name=web.service.local&type=SRV");
+    if (dns_name_parse(name, &q->name, &e) != 0)
+        return http_fail(call, 400, "%s", e.text);
+    if (q->type == 0)
+        return http_fail(call, 400, "there is no type \"%.16s\"; A, AAAA, SRV and TXT are asked for most",
+                         q->type_name);
+    return HTTP_WAIT;
+}
+
+/* As dig sends it, but without a random id. Returns its length. */
+static size_t write_query(struct query *q)
+{
+    struct wire_writer w = wire_writer(q->packet, sizeof(q->packet));
+    wire_write_u16(&w, 0);
+    wire_write_u16(&w, q->flags);
+    wire_write_u16(&w, 1);
+    wire_write_u32(&w, 0);
+    wire_write_u16(&w, 1);
+    wire_write(&w, q->name.wire, q->name.len);
+    wire_write_u16(&w, q->type);
+    wire_write_u16(&w, DNS_IN);
+    wire_write_u8(&w, 0);
+    wire_write_u16(&w, DNS_OPT);
+    wire_write_u16(&w, EDNS_SIZE);
+    wire_write_u32(&w, 0);
+    wire_write_u16(&w, 0);
+    return (size_t)(w.at - q->packet);
+}
+
+/* The length of the answer; 0: not yet. */
+static size_t ask(struct http_call *call, struct query *q)
+{
+    struct answer_reader *reader = call->server->reader;
+    const struct answer_request rq = {.now_ms = call->server->time->mono_ms, .is_tcp = true, .round = q->round};
+    struct answer_item item = {.packet = q->packet, .len = write_query(q), .cap = sizeof(q->packet)};
+    answer_reader_online(reader);
+    answer_batch(reader, &rq, &item, 1);
+    answer_reader_offline(reader);
+    q->round += item.is_wanted;
+    q->wanted = answer_reader_posted(reader);
+    if (item.outside != 0) {
+        q->is_theirs = q->flags == 0;
+        q->flags = 0;
+    }
+    return item.len;
+}
+
+/* ── why ── */
+
+static void say_left_out(struct json *j, const struct instance *i)
+{
+    const char *output = NULL;
+    char text[CHECK_OUTPUT_MAX + 128];
+    for (uint16_t k = 0; k < instance_n_checks(i) && output == NULL; k++)
+        if (i->checks->states[k].status == CHECK_CRITICAL)
+            output = i->checks->states[k].output;
+    snprintf(text, sizeof(text), "%s is left out: it is %s%s%s.", i->desc->id, instance_state_name(i->state),
+             output != NULL ? ", and its check said: " : "", output != NULL ? output : "");
+    json_text(j, NULL, text);
+}
+
+static void say_whose(struct json *j, struct publish_whose w)
+{
+    struct publish_whose again = w;
+    const struct instance *i;
+    unsigned n = 0, n_served = 0, n_told = 0;
+    char text[256];
+    for (; (i = publish_whose_next(&w)) != NULL; n++)
+        n_served += instance_is_served(i);
+    if (w.is_id)
+        snprintf(text, sizeof(text),
+                 "This is the instance %s of %s; by its own name it is answered whatever its state.", w.label,
+                 w.service->name);
+    else
+        snprintf(text, sizeof(text), "%u instance%s of %s%s%s, %u of them in the answers.", n, n == 1 ? "" : "s",
+                 w.service->name, w.label[0] != '\0' ? " with " : "", w.label, n_served);
+    json_text(j, NULL, text);
+    if (!w.is_id && w.service->is_guarded)
+        json_text(j, NULL, "Too few are well, so the guard has those answered that failed, too.");
+    while (!w.is_id && n_told < TOLD_MAX && (i = publish_whose_next(&again)) != NULL) {
+        if (!instance_is_served(i)) {
+            say_left_out(j, i);
+            n_told++;
+        }
+    }
+}
+
+static void say_at_address(struct json *j, const struct publish_whose *w)
+{
+    char text[SERVICE_NAME_MAX + INSTANCE_ID_MAX + 64];
+    for (size_t i = 0; i < w->n_at_address; i++) {
+        snprintf(text, sizeof(text), "The instance %s of %s is registered at this address.", w->at_address[i]->desc->id,
+                 w->at_address[i]->service->name);
+        json_text(j, NULL, text);
+    }
+}
+
+/* Of a name that is no service's. */
+static const char *meaning(const char *rcode)
+{
+    if (strcmp(rcode, "REFUSED") == 0)
+        return "The name is in none of the domains of this server.";
+    if (strcmp(rcode, "NXDOMAIN") == 0)
+        return "No instance is registered by this name, and no static record has it.";
+    return strcmp(rcode, "NOERROR") == 0 ? "The name is a static one." : "";
+}
+
+static void write_why(struct json *j, const struct query *q, const struct publish_whose *whose, const char *rcode)
+{
+    json_open(j, "why", '[');
+    say_at_address(j, whose);
+    if (whose->service != NULL)
+        say_whose(j, *whose);
+    else if (whose->n_at_address == 0)
+        json_text(j, NULL, meaning(rcode));
+    if (strcmp(rcode, "NOERROR") == 0 && wire_get16(q->packet + 6) == 0)
+        json_text(j, NULL, "So there is no record of this type.");
+    if (q->flags == 0)
+        json_text(j, NULL, "Other clusters are asked, and clients get what these have.");
+    json_close(j, ']');
+}
+
+/* All that the answer tells of? */
+static bool may_read(struct http_call *call, const struct publish_whose *w)
+{
+    bool may = w->service == NULL || http_may(call, RIGHT_READ, w->service->name);
+    for (size_t i = 0; i < w->n_at_address; i++)
+        may = may && http_may(call, RIGHT_READ, w->at_address[i]->service->name);
+    return may;
+}
+
+static enum http_outcome reply(struct http_call *call, const struct query *q, size_t len)
+{
+    char rcode[MESSAGE_RCODE_MAX], name[DNS_NAME_TEXT_MAX];
+    struct dns_name folded = q->name;
+    struct publish_whose whose;
+    struct buf text, reason;
+    struct json j;
+    dns_name_fold_exact(&folded);
+    if (publish_whose(call->server->parts->publisher, &folded, &whose) != 0)
+        return http_fail(call, 500, "%s", err_meaning(ERR_NOMEM));
+    if (!may_read(call, &whose))
+        return http_fail(call, 403, "Permission denied");
+    if (!own_begin(call, &j))
+        return HTTP_REPLIED;
+    buf_init(&text, 0);
+    buf_init(&reason, 0);
+    int rc = message_text(q->packet, len, &text, &reason, rcode);
+    if (rc == 0) {
+        json_open(&j, NULL, '{');
+        json_text(&j, "name", dns_name_text(q->name.wire, name));
+        json_text(&j, "type", q->type_name);
+        json_text(&j, "status", rcode);
+        json_uint(&j, "answers", wire_get16(q->packet + 6));
+        json_text(&j, "extended_error", buf_cstr(&reason));
+        write_why(&j, q, &whose, rcode);
+        json_text(&j, "text", buf_cstr(&text));
+        json_close(&j, '}');
+    }
+    buf_fini(&text);
+    buf_fini(&reason);
+    return rc == 0 ? HTTP_REPLIED : http_fail(call, 500, "%s", err_meaning(rc));
+}
+
+enum http_outcome own_query(struct http_call *call)
+{
+    if (call->server->reader == NULL)
+        return http_fail(call, 503, "this server answers no DNS");
+    if (call->state == NULL && begin(call) == HTTP_REPLIED)
+        return HTTP_REPLIED;
+    struct query *q = call->state;
+    bool is_due = q->round == 0 || answer_is_served(q->wanted, answer_reader_served(call->server->reader));
+    size_t len = is_due ? ask(call, q) : 0;
+    if (len > 0)
+        return reply(call, q, len);
+    if (q->is_theirs)
+        return http_fail(call, 404, "this name is in the domain of another cluster, which answers it over DNS only");
+    call->wait = (struct http_wait){.topic = TOPIC_ALL, .until_ms = call->server->time->now_ms};
+    return HTTP_WAIT;
+}

@@ -1,0 +1,239 @@
+/* Services and instances in the registry's own words, which are those of LIST (rollcall-protocol(7)), with leases to
+ * the millisecond; and what an operator does to an instance. */
+#include <inttypes.h>
+
+#include "http/api/api.h"
+#include "http/consul/consul.h"
+#include "registry/description_text.h"
+
+bool own_begin(struct http_call *call, struct json *j)
+{
+    if (!http_reply_begin(call, 200, "application/json"))
+        return false;
+    http_reply_header(call->reply, "Cache-Control", "no-store");
+    http_reply_header(call->reply, "X-Rollcall-Revision", "%" PRIu64, registry_revision(call->server->parts->registry));
+    *j = json_begin(&call->reply->body, http_param(call, "pretty") != NULL);
+    return true;
+}
+
+/* ── reading ── */
+
+static uint64_t until_ms(uint64_t now_ms, uint64_t then_ms)
+{
+    return then_ms > now_ms && then_ms != UINT64_MAX ? then_ms - now_ms : 0;
+}
+
+void own_states(struct json *j, const struct service *s)
+{
+    json_open(j, "states", '{');
+    for (enum instance_state state = STATE_STARTING; s != NULL && state <= STATE_LOST; state++)
+        if (s->by_state[state] > 0)
+            json_uint(j, instance_state_name(state), s->by_state[state]);
+    json_close(j, '}');
+}
+
+/* `s` NULL: nobody is registered by this name. */
+static void service_members(struct json *j, const char *name, const struct service *s, uint64_t now_ms)
+{
+    json_text(j, "name", name);
+    json_uint(j, "registered", s != NULL ? s->n_registered : 0);
+    json_uint(j, "served", s != NULL ? service_in_answers(s) : 0);
+    own_states(j, s);
+    json_uint(j, "revision", s != NULL ? s->revision : 0);
+    json_uint(j, "guard_ms", s != NULL ? until_ms(now_ms, service_guard_end_ms(s)) : 0);
+}
+
+static void list_service(struct http_call *call, struct json *j, struct service *s)
+{
+    json_open(j, NULL, '{');
+    service_members(j, s->name, s, call->server->time->now_ms);
+    json_close(j, '}');
+}
+
+enum http_outcome own_services(struct http_call *call)
+{
+    static const struct http_list_kind kind = {.bracket = '[', .service = list_service};
+    struct json j;
+    return own_begin(call, &j) ? http_list(call, &kind) : HTTP_REPLIED;
+}
+
+static void write_checks(struct json *j, const struct instance *i, uint64_t now_ms)
+{
+    json_open(j, "checks", '[');
+    for (uint16_t k = 0; k < instance_n_checks(i); k++) {
+        const struct check_state *c = &i->checks->states[k];
+        json_open(j, NULL, '{');
+        json_text(j, "check", i->checks->specs[k].text);
+        json_text(j, "from", i->desc->n_checks > 0 ? "instance" : "service");
+        json_text(j, "status", check_status_name(c->status));
+        json_uint(j, "since_ms", now_ms > c->since_ms ? now_ms - c->since_ms : 0);
+        json_text(j, "output", c->output != NULL ? c->output : "");
+        json_close(j, '}');
+    }
+    json_close(j, ']');
+}
+
+static void write_description(struct json *j, const struct description *d)
+{
+    json_uint(j, "weight", d->weight);
+    json_uint(j, "priority", d->priority);
+    description_json(j, d);
+    json_open(j, "ports", '[');
+    for (uint16_t i = 0; i < d->n_ports; i++) {
+        json_open(j, NULL, '{');
+        json_text(j, "name", d->more->ports[i].name);
+        json_uint(j, "number", d->more->ports[i].number);
+        json_text(j, "protocol", d->more->ports[i].is_udp ? "udp" : "tcp");
+        json_close(j, '}');
+    }
+    json_close(j, ']');
+    const struct description_regions *r = description_regions(d);
+    char address[ADDRESS_TEXT_MAX];
+    json_text(j, "region", r->name);
+    json_open(j, "region_addresses", '{');
+    for (size_t i = 0; i < r->n_addresses; i++)
+        json_text_named(j, r->addresses[i].region, region_address_text(&r->addresses[i], address));
+    json_close(j, '}');
+}
+
+/* How long its lease lasts still, or which node knows that. A node of a cluster lets it go a little later than it
+ * promised. */
+static void write_lease_end(struct json *j, const struct instance *i, uint64_t now_ms)
+{
+    uint64_t left_ms = until_ms(now_ms, i->deadline_ms);
+    json_text(j, "owner", i->owner != NULL ? i->owner->name : NULL);
+    if (i->deadline_ms == UINT64_MAX)
+        json_text(j, "left_ms", NULL);
+    else
+        json_uint(j, "left_ms", left_ms < i->desc->lease_ms ? left_ms : i->desc->lease_ms);
+}
+
+/* What the name of its host stands for, and why that is not known, or may be no longer true. */
+static void write_host(struct json *j, const struct core_parts *parts, const struct instance *i)
+{
+    const struct host_addresses *a = registry_addresses(parts->registry, i);
+    char text[ONE_ADDRESS_TEXT_MAX];
+    json_open(j, "resolved", '[');
+    for (unsigned n = 0; a != NULL && host_addresses_text(a, n, text) != NULL; n++)
+        json_text(j, NULL, text);
+    json_close(j, ']');
+    json_text(j, "unresolved", residents_why(parts->residents, i));
+}
+
+static void write_instance(struct json *j, const struct core_parts *parts, const struct instance *i, uint64_t now_ms)
+{
+    char address[ADDRESS_TEXT_MAX];
+    json_open(j, NULL, '{');
+    json_text(j, "id", i->desc->id);
+    json_text(j, "address", description_address(i->desc, address));
+    json_uint(j, "port", i->desc->port);
+    json_text(j, "state", instance_state_name(i->state));
+    json_bool(j, "served", instance_is_served(i));
+    json_bool(j, "draining", i->is_draining);
+    json_uint(j, "state_left_ms", until_ms(now_ms, instance_state_end_ms(i)));
+    json_uint(j, "lease_ms", i->desc->lease_ms);
+    write_lease_end(j, i, now_ms);
+    json_uint(j, "registered_ms", now_ms > i->registered_ms ? now_ms - i->registered_ms : 0);
+    json_uint(j, "revision", i->revision);
+    json_text(j, "file", registry_file(parts->registry, i));
+    json_text(j, "in_region", publish_region_of(parts->publisher, i));
+    if (i->desc->has_host)
+        write_host(j, parts, i);
+    write_description(j, i->desc);
+    write_checks(j, i, now_ms);
+    json_close(j, '}');
+}
+
+/* As REGIONS has them; a region's own share comes first. */
+static void write_regions(struct json *j, struct publisher *p, const struct service *s)
+{
+    struct publish_shares now = {.n = 0};
+    if (s != NULL)
+        publish_shares(p, s, &now);
+    json_open(j, "regions", '[');
+    for (size_t i = 0; i < now.n; i++) {
+        json_open(j, NULL, '{');
+        json_text(j, "region", publish_region_name(p, i));
+        json_uint(j, "served", now.served[i]);
+        json_uint(j, "registered", now.present[i]);
+        json_uint(j, "expected", now.expected[i]);
+        json_open(j, "answered_by", '{');
+        for (size_t k = 0; now.is_regional && k < now.n; k++) {
+            size_t to = (i + k) % now.n;
+            uint8_t share = now.shares[i * now.n + to];
+            if (share > 0)
+                json_uint(j, publish_region_name(p, to), spill_percent(share));
+        }
+        json_close(j, '}');
+        json_close(j, '}');
+    }
+    json_close(j, ']');
+}
+
+enum http_outcome own_service(struct http_call *call)
+{
+    const struct registry *r = call->server->parts->registry;
+    const struct service *s = registry_service(r, call->args[0]);
+    uint64_t now_ms = call->server->time->now_ms, index = consul_index(call->server, s);
+    struct json j;
+    if (consul_must_wait(call, call->args[0], index))
+        return HTTP_WAIT;
+    if (!own_begin(call, &j))
+        return HTTP_REPLIED;
+    http_reply_header(call->reply, "X-Consul-Index", "%" PRIu64, index);
+    json_open(&j, NULL, '{');
+    service_members(&j, s != NULL ? s->name : call->args[0], s, now_ms);
+    json_open(&j, "instances", '[');
+    for (struct list *at = s != NULL ? s->ordered.next : NULL; at != NULL && at != &s->ordered; at = at->next)
+        write_instance(&j, call->server->parts, CONTAINER_OF(at, struct instance, link), now_ms);
+    json_close(&j, ']');
+    write_regions(&j, call->server->parts->publisher, s);
+    json_close(&j, '}');
+    return HTTP_REPLIED;
+}
+
+/* ── what an operator does ── */
+
+static enum http_outcome refused(struct http_call *call)
+{
+    int code = call->answer->u.reply.code;
+    uint16_t status = code == ERR_UNAVAILABLE ? 503 : code == ERR_NOTFOUND || code == ERR_NOLEASE ? 404 : 400;
+    return http_fail(call, status, "%s", call->answer->u.reply.text);
+}
+
+/* Has the core do it to the instance of the path, then tells what came of it. */
+static enum http_outcome act(struct http_call *call, enum event_type type, bool is_off)
+{
+    struct json j;
+    if (call->step == 0) {
+        call->event = (struct event){.type = type, .service = call->args[0], .id = call->args[1]};
+        if (type == EVENT_DRAIN)
+            call->event.u.drain.off = is_off;
+        return HTTP_EVENT;
+    }
+    if (call->answer->u.reply.code != 0)
+        return refused(call);
+    if (!own_begin(call, &j))
+        return HTTP_REPLIED;
+    json_open(&j, NULL, '{');
+    if (type == EVENT_DRAIN)
+        json_uint(&j, "safe_s", call->answer->u.reply.safe_s);
+    else
+        json_bool(&j, "removed", call->answer->u.reply.removed);
+    json_close(&j, '}');
+    return HTTP_REPLIED;
+}
+
+enum http_outcome own_drain(struct http_call *call)
+{
+    const char *drain = http_param(call, "drain");
+    bool is_off = drain != NULL && strcmp(drain, "no") == 0;
+    if (drain == NULL || (!is_off && strcmp(drain, "yes") != 0))
+        return http_fail(call, 400, "what is to be done? drain=yes or drain=no");
+    return act(call, EVENT_DRAIN, is_off);
+}
+
+enum http_outcome own_deregister(struct http_call *call)
+{
+    return act(call, EVENT_DEREGISTER, false);
+}

@@ -1,0 +1,56 @@
+/* How the server is: for people, for Prometheus, and for whoever decides whether it gets questions. */
+#include "http/api/api.h"
+
+#include "http/api/metrics.h"
+
+enum http_outcome own_metrics(struct http_call *call)
+{
+    const struct http_app *app = &call->server->app;
+    struct figures f = {.version = call->server->version, .node = call->server->node, .store = "", .one = 1};
+    if (app->figures == NULL)
+        return http_fail(call, 503, "there are no figures");
+    if (!http_reply_begin(call, 200, "text/plain; version=0.0.4; charset=utf-8"))
+        return HTTP_REPLIED;
+    app->figures(app->arg, &f);
+    figures_write(&f, &call->reply->body);
+    return HTTP_REPLIED;
+}
+
+/* Who reads this knows that the control thread turns; workers that stand still are seen in the figures. */
+enum http_outcome own_alive(struct http_call *call)
+{
+    return http_fail(call, 200, "ok\n");
+}
+
+enum http_outcome own_ready(struct http_call *call)
+{
+    const struct http_app *app = &call->server->app;
+    const char *why = app->is_unready != NULL ? app->is_unready(app->arg) : NULL;
+    return why == NULL ? http_fail(call, 200, "ready\n") : http_fail(call, 503, "%s\n", why);
+}
+
+enum http_outcome own_server(struct http_call *call)
+{
+    const struct http_server *s = call->server;
+    const char *why = s->app.is_unready != NULL ? s->app.is_unready(s->app.arg) : NULL;
+    const struct dns_name *domain;
+    char text[DNS_NAME_TEXT_MAX];
+    struct json j;
+    if (!own_begin(call, &j))
+        return HTTP_REPLIED;
+    json_open(&j, NULL, '{');
+    json_text(&j, "node", s->node);
+    json_text(&j, "version", s->version);
+    json_text(&j, "unready", why);
+    json_bool(&j, "tokens", s->tokens != NULL);
+    json_uint(&j, "time_us", s->time->wall_us);
+    json_open(&j, "domains", '[');
+    for (size_t i = 0; (domain = publish_domain_at(s->parts->publisher, i)) != NULL; i++) {
+        dns_name_text(domain->wire, text);
+        text[strlen(text) - 1] = '\0'; /* the final dot */
+        json_text(&j, NULL, text);
+    }
+    json_close(&j, ']');
+    json_close(&j, '}');
+    return HTTP_REPLIED;
+}

@@ -1,0 +1,188 @@
+/* GET /v1/agent/...: what this server keeps itself. In a cluster that is what it owns: the other nodes have agents of
+ * their own. */
+#include "http/consul/consul.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "base/hash.h"
+
+static bool is_own(const struct instance *i)
+{
+    return i->owner == NULL && http_meta(i->desc, META_NODE) == NULL;
+}
+
+/* ── services ── */
+
+static void members(struct json *j, const struct instance *i)
+{
+    char id[HTTP_ID_MAX], address[ADDRESS_TEXT_MAX];
+    json_text(j, "ID", http_service_id(i, id));
+    json_text(j, "Service", i->service->name);
+    consul_tags(j, "Tags", i);
+    consul_meta(j, "Meta", i, false);
+    json_uint(j, "Port", i->desc->port);
+    json_text(j, "Address", consul_address(i, address));
+    consul_tagged(j, "TaggedAddresses", i);
+    consul_weights(j, "Weights", i);
+    consul_locality(j, i);
+    json_bool(j, "EnableTagOverride", false);
+}
+
+static void agent_service(struct json *j, const char *key, const struct instance *i)
+{
+    json_open(j, key, '{');
+    members(j, i);
+    json_text(j, "Datacenter", CONSUL_DATACENTER);
+    json_close(j, '}');
+}
+
+static void list_service(struct http_call *call, struct json *j, struct instance *i)
+{
+    char id[HTTP_ID_MAX];
+    if (!is_own(i))
+        return;
+    struct http_mark mark = http_filter_mark(j);
+    json_name(j, http_service_id(i, id));
+    json_open(j, NULL, '{');
+    members(j, i);
+    json_text(j, "Datacenter", CONSUL_DATACENTER);
+    json_close(j, '}');
+    http_filter_apply(http_param(call, "filter"), j, &mark);
+}
+
+enum http_outcome consul_agent_services(struct http_call *call)
+{
+    static const struct http_list_kind kind = {.bracket = '{', .instance = list_service};
+    return consul_list(call, 0, &kind);
+}
+
+/* ?hash waits until the content is another. */
+enum http_outcome consul_agent_service(struct http_call *call)
+{
+    struct json j;
+    char hash[17];
+    const struct instance *i = http_ids_service(call->server->ids, call->args[0]);
+    if (i != NULL && !http_may(call, RIGHT_READ, i->service->name))
+        return http_fail(call, 403, "Permission denied");
+    if (i == NULL)
+        return http_fail(call, 404, "unknown service ID: %.200s", call->args[0]);
+    if (!consul_begin(call, 0, &j))
+        return HTTP_REPLIED;
+    json_open(&j, NULL, '{');
+    size_t from = call->reply->body.len;
+    members(&j, i);
+    snprintf(hash, sizeof(hash), "%016" PRIx64,
+             hash_bytes(call->reply->body.data + from, call->reply->body.len - from, 1));
+    const char *known = http_param(call, "hash");
+    if (known != NULL && strcmp(known, hash) == 0 && http_may_wait(call, TOPIC_SERVICE, i->service->name))
+        return HTTP_WAIT;
+    json_text(&j, "ContentHash", hash);
+    json_text(&j, "Datacenter", CONSUL_DATACENTER);
+    json_close(&j, '}');
+    http_reply_header(call->reply, "X-Consul-Contenthash", "%s", hash);
+    return HTTP_REPLIED;
+}
+
+/* ── checks ── */
+
+static void list_checks(struct http_call *call, struct json *j, struct instance *i)
+{
+    struct consul_check check;
+    for (uint16_t k = 0; is_own(i) && consul_check_at(i, k, &check); k++) {
+        struct http_mark mark = http_filter_mark(j);
+        consul_check(j, check.id, call->server, i, &check, 0);
+        http_filter_apply(http_param(call, "filter"), j, &mark);
+    }
+}
+
+enum http_outcome consul_agent_checks(struct http_call *call)
+{
+    static const struct http_list_kind kind = {.bracket = '{', .instance = list_checks};
+    return consul_list(call, 0, &kind);
+}
+
+/* ── health: for load balancers that look at the status alone ── */
+
+static uint16_t http_status_of(enum check_status worst)
+{
+    return worst == CHECK_PASSING ? 200 : worst == CHECK_WARNING ? 429 : 503;
+}
+
+static void health_entry(struct json *j, const struct http_call *call, const struct instance *i)
+{
+    struct consul_check check;
+    json_open(j, NULL, '{');
+    json_text(j, "AggregatedStatus", consul_status(consul_instance_status(i)));
+    agent_service(j, "Service", i);
+    json_open(j, "Checks", '[');
+    for (uint16_t k = 0; consul_check_at(i, k, &check); k++)
+        consul_check(j, NULL, call->server, i, &check, 0);
+    json_close(j, ']');
+    json_close(j, '}');
+}
+
+/* The reply whose status is that of the worst; ?format=text has its word only. False: the body is complete. */
+static bool health_begin(struct http_call *call, enum check_status worst, struct json *j)
+{
+    const char *format = http_param(call, "format");
+    if (!consul_begin(call, 0, j))
+        return false;
+    call->reply->status = http_status_of(worst);
+    http_reply_header(call->reply, "X-Consul-Reason", "%s", consul_status(worst));
+    if (format == NULL || strcmp(format, "text") != 0)
+        return true;
+    call->reply->type = "text/plain";
+    buf_puts(&call->reply->body, consul_status(worst));
+    return false;
+}
+
+static enum http_outcome no_service(struct http_call *call, const char *what)
+{
+    struct json j;
+    const char *format = http_param(call, "format");
+    if (format != NULL && strcmp(format, "text") == 0)
+        return http_fail(call, 404, "%s %.200s", what, call->args[0]);
+    if (consul_begin(call, 0, &j)) {
+        call->reply->status = 404;
+        json_text(&j, NULL, NULL);
+    }
+    return HTTP_REPLIED;
+}
+
+enum http_outcome consul_agent_health_name(struct http_call *call)
+{
+    const struct service *s = registry_service(call->server->parts->registry, call->args[0]);
+    enum check_status worst = CHECK_NONE;
+    struct json j;
+    for (struct list *at = s != NULL ? s->ordered.next : NULL; at != NULL && at != &s->ordered; at = at->next) {
+        const struct instance *i = CONTAINER_OF(at, struct instance, link);
+        if (is_own(i) && consul_instance_status(i) > worst)
+            worst = consul_instance_status(i);
+    }
+    if (worst == CHECK_NONE)
+        return no_service(call, "ServiceName");
+    if (!health_begin(call, worst, &j))
+        return HTTP_REPLIED;
+    json_open(&j, NULL, '[');
+    for (struct list *at = s->ordered.next; at != &s->ordered; at = at->next) {
+        const struct instance *i = CONTAINER_OF(at, struct instance, link);
+        if (is_own(i))
+            health_entry(&j, call, i);
+    }
+    json_close(&j, ']');
+    return HTTP_REPLIED;
+}
+
+enum http_outcome consul_agent_health_id(struct http_call *call)
+{
+    const struct instance *i = http_ids_service(call->server->ids, call->args[0]);
+    struct json j;
+    if (i != NULL && !http_may(call, RIGHT_READ, i->service->name))
+        return http_fail(call, 403, "Permission denied");
+    if (i == NULL)
+        return no_service(call, "ServiceId");
+    if (health_begin(call, consul_instance_status(i), &j))
+        health_entry(&j, call, i);
+    return HTTP_REPLIED;
+}

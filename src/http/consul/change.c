@@ -1,0 +1,193 @@
+/* What changes or ends a registration that is there, found by one of Consul's ids. */
+#include "http/consul/consul.h"
+#include "http/consul/decode.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+
+/* The event of an instance; its names are the registry's, and copied by it. */
+static enum http_outcome feed(struct http_call *call, enum event_type type, const struct instance *i)
+{
+    call->event = (struct event){.type = type, .service = i->service->name, .id = i->desc->id};
+    return HTTP_EVENT;
+}
+
+static enum http_outcome denied(struct http_call *call)
+{
+    return http_fail(call, 403, "Permission denied");
+}
+
+/* ── agent/service ── */
+
+/* An id that nobody has is no error, as in Consul: it is gone. */
+enum http_outcome consul_deregister(struct http_call *call)
+{
+    if (call->step > 0)
+        return call->answer->u.reply.code != 0 ? consul_refused(call, call->answer) : consul_done(call, false);
+    const struct instance *i = http_ids_service(call->server->ids, call->args[0]);
+    if (i == NULL)
+        return consul_done(call, false);
+    return http_may(call, RIGHT_WRITE, i->service->name) ? feed(call, EVENT_DEREGISTER, i) : denied(call);
+}
+
+static bool read_bool(const char *text, bool *out)
+{
+    static const char *const words[2][6] = {{"0", "f", "F", "false", "False", "FALSE"},
+                                            {"1", "t", "T", "true", "True", "TRUE"}};
+    for (size_t i = 0; i < 12; i++) {
+        if (strcmp(words[i / 6][i % 6], text) == 0) {
+            *out = i >= 6;
+            return true;
+        }
+    }
+    return false;
+}
+
+enum http_outcome consul_maintenance(struct http_call *call)
+{
+    const char *enable = http_param(call, "enable");
+    bool is_on;
+    if (call->step > 0)
+        return call->answer->u.reply.code != 0 ? consul_refused(call, call->answer) : consul_done(call, false);
+    if (enable == NULL)
+        return http_fail(call, 400, "Missing value for enable");
+    if (!read_bool(enable, &is_on))
+        return http_fail(call, 400, "Invalid value for enable: \"%.32s\"", enable);
+    const struct instance *i = http_ids_service(call->server->ids, call->args[0]);
+    if (i == NULL)
+        return http_fail(call, 404, "No service registered with ID \"%.200s\"", call->args[0]);
+    if (!http_may(call, RIGHT_WRITE, i->service->name))
+        return denied(call);
+    (void)feed(call, EVENT_DRAIN, i);
+    call->event.u.drain.off = !is_on;
+    return HTTP_EVENT;
+}
+
+/* ── agent/check: the heartbeat of a TTL check ── */
+
+static enum http_outcome no_ttl(struct http_call *call)
+{
+    return http_fail(call, 500, "CheckID \"%.200s\" does not have associated TTL", call->args[0]);
+}
+
+static enum http_outcome report(struct http_call *call, enum check_status status, const char *note)
+{
+    uint16_t check;
+    if (call->step > 0 && call->answer->u.reply.code != 0)
+        return call->answer->u.reply.code == ERR_UNAVAILABLE ? consul_refused(call, call->answer) : no_ttl(call);
+    if (call->step > 0)
+        return consul_done(call, false);
+    const struct instance *i = http_ids_check(call->server->ids, call->args[0], &check);
+    if (i == NULL)
+        return no_ttl(call);
+    if (!http_may(call, RIGHT_WRITE, i->service->name))
+        return denied(call);
+    const struct check_spec *specs = i->checks != NULL ? i->checks->specs : i->desc->more->checks;
+    if (specs[check].type != CHECK_TTL)
+        return no_ttl(call);
+    (void)feed(call, EVENT_REPORT, i);
+    call->event.u.report.status = status;
+    call->event.u.report.note = note;
+    return HTTP_EVENT;
+}
+
+enum http_outcome consul_check_pass(struct http_call *call)
+{
+    return report(call, CHECK_PASSING, http_param(call, "note"));
+}
+
+enum http_outcome consul_check_warn(struct http_call *call)
+{
+    return report(call, CHECK_WARNING, http_param(call, "note"));
+}
+
+enum http_outcome consul_check_fail(struct http_call *call)
+{
+    return report(call, CHECK_CRITICAL, http_param(call, "note"));
+}
+
+enum http_outcome consul_check_update(struct http_call *call)
+{
+    const char *status, *output;
+    struct err e;
+    if (call->step > 0)
+        return report(call, CHECK_NONE, NULL);
+    json_t *json = consul_body(call);
+    if (json == NULL)
+        return HTTP_REPLIED;
+    /* The event's note is the JSON's: it lives until the call ends. */
+    call->state = json;
+    call->free_state = consul_free_json;
+    if (consul_text(json, "status", &status, &e) != 0 || consul_text(json, "output", &output, &e) != 0)
+        return http_fail(call, 400, "%s", e.text);
+    enum check_status s = consul_read_status(status != NULL ? status : "");
+    if (s == CHECK_NONE)
+        return http_fail(call, 400, "Invalid check status: '%.64s'", status != NULL ? status : "");
+    return report(call, s, output);
+}
+
+/* ── catalog/deregister: one service of a node, or all ── */
+
+struct leaving {
+    char node[HTTP_ID_MAX], service_id[HTTP_ID_MAX]; /* service_id "": all of the node */
+};
+
+/* An id is unique on its node only. */
+static const struct instance *service_of_node(const struct http_call *call, const struct leaving *l)
+{
+    const struct http_server *s = call->server;
+    const struct instance *i = http_ids_same(s->ids, strcmp(l->node, s->node) == 0 ? NULL : l->node, l->service_id);
+    if (i == NULL)
+        i = http_ids_service(s->ids, l->service_id);
+    return i != NULL && strcmp(consul_node_name(s, i), l->node) == 0 ? i : NULL;
+}
+
+/* The next one to go; NULL: there is none. */
+static const struct instance *next_leaving(struct http_call *call, const struct leaving *l)
+{
+    if (l->service_id[0] != '\0')
+        return call->step == 0 ? service_of_node(call, l) : NULL;
+    return http_ids_of_node(call->server->ids, l->node);
+}
+
+static int read_leaving(const json_t *json, struct leaving *l, struct err *e)
+{
+    const char *node, *service_id, *check_id;
+    int rc = consul_text(json, "node", &node, e);
+    rc = rc == 0 ? consul_text(json, "serviceid", &service_id, e) : rc;
+    rc = rc == 0 ? consul_text(json, "checkid", &check_id, e) : rc;
+    if (rc != 0)
+        return rc;
+    if (node == NULL || node[0] == '\0')
+        return err_set(e, ERR_BADARG, "Must provide node");
+    snprintf(l->node, sizeof(l->node), "%s", node);
+    snprintf(l->service_id, sizeof(l->service_id), "%s", service_id != NULL ? service_id : "");
+    if (l->service_id[0] == '\0' && check_id != NULL && check_id[0] != '\0')
+        return err_set(e, ERR_BADARG, "A check belongs to its service here: register that again without it");
+    return 0;
+}
+
+enum http_outcome consul_catalog_deregister(struct http_call *call)
+{
+    struct err e;
+    if (call->step > 0 && call->answer->u.reply.code != 0)
+        return consul_refused(call, call->answer);
+    if (call->step == 0) {
+        json_t *json = consul_body(call);
+        struct leaving *l = json != NULL ? calloc(1, sizeof(*l)) : NULL;
+        if (l == NULL) {
+            json_decref(json);
+            return HTTP_REPLIED;
+        }
+        call->state = l;
+        call->free_state = free;
+        int rc = read_leaving(json, l, &e);
+        json_decref(json);
+        if (rc != 0)
+            return http_fail(call, 400, "%s", e.text);
+    }
+    const struct instance *i = next_leaving(call, call->state);
+    if (i == NULL)
+        return consul_done(call, true);
+    return http_may(call, RIGHT_WRITE, i->service->name) ? feed(call, EVENT_DEREGISTER, i) : denied(call);
+}

@@ -1,0 +1,118 @@
+/* Checks as Consul shows them. Consul decides by the checks alone who is passing, and so do its clients; so whatever
+ * else takes an instance out of the answers here (DRAIN, a hold, the end of its lease) is a check more that is
+ * critical. */
+#include "http/consul/consul.h"
+
+#include <stdio.h>
+
+static const struct check_spec *spec_at(const struct instance *i, uint16_t k)
+{
+    return i->checks != NULL ? &i->checks->specs[k] : &i->desc->more->checks[k];
+}
+
+/* A check without a result yet is critical, unless the instance is served as it was before a restart. */
+static enum check_status status_at(const struct instance *i, uint16_t k)
+{
+    enum check_status status = i->checks != NULL ? i->checks->states[k].status : CHECK_NONE;
+    return status != CHECK_NONE ? status : consul_instance_status(i);
+}
+
+static void fill_real(const struct instance *i, uint16_t k, struct consul_check *out)
+{
+    char key[32];
+    const struct check_spec *spec = spec_at(i, k);
+    snprintf(key, sizeof(key), META_CHECKNAME "%u", k + 1U);
+    const char *name = http_meta(i->desc, key);
+    snprintf(out->name, sizeof(out->name), name != NULL ? "%s" : "Service '%s' check",
+             name != NULL ? name : i->service->name);
+    http_check_id(i, k, out->id);
+    out->status = status_at(i, k);
+    out->output = i->checks != NULL && i->checks->states[k].output != NULL ? i->checks->states[k].output : "";
+    out->notes = "";
+    out->type = spec->type == CHECK_HTTPS ? "http" : check_type_name(spec->type);
+}
+
+/* What the checks do not tell. */
+static void fill_state(const struct instance *i, struct consul_check *out)
+{
+    char id[HTTP_ID_MAX];
+    bool is_drained = i->is_draining || i->state == STATE_MAINTENANCE;
+    snprintf(out->id, sizeof(out->id), "%s:%.220s", is_drained ? "_service_maintenance" : "_service_state",
+             http_service_id(i, id));
+    snprintf(out->name, sizeof(out->name), "%s", is_drained ? "Service Maintenance Mode" : "Service State");
+    out->status = CHECK_CRITICAL;
+    out->notes = is_drained ? "Maintenance mode is enabled for this service, but no reason was provided." : "";
+    out->output = instance_state_name(i->state);
+    out->type = is_drained ? "maintenance" : "state";
+}
+
+bool consul_check_at(const struct instance *i, uint16_t k, struct consul_check *out)
+{
+    uint16_t n = http_n_checks(i);
+    enum check_status worst = CHECK_PASSING;
+    if (k < n) {
+        fill_real(i, k, out);
+        return true;
+    }
+    for (uint16_t c = 0; c < n; c++)
+        worst = status_at(i, c) > worst ? status_at(i, c) : worst;
+    if (k > n || (!i->is_draining && consul_instance_status(i) <= worst))
+        return false;
+    fill_state(i, out);
+    return true;
+}
+
+/* ── JSON ── */
+
+static void members(struct json *j, const char *node, const struct consul_check *c)
+{
+    json_text(j, "Node", node);
+    json_text(j, "CheckID", c->id);
+    json_text(j, "Name", c->name);
+    json_text(j, "Status", consul_status(c->status));
+    json_text(j, "Notes", c->notes);
+    json_text(j, "Output", c->output);
+}
+
+static void rest(struct json *j, const char *type, uint64_t revision)
+{
+    json_text(j, "Type", type);
+    json_text(j, "Interval", "");
+    json_text(j, "Timeout", "");
+    json_uint(j, "ExposedPort", 0);
+    json_open(j, "Definition", '{');
+    json_close(j, '}');
+    json_uint(j, "CreateIndex", revision);
+    json_uint(j, "ModifyIndex", revision);
+    json_close(j, '}');
+}
+
+void consul_check(struct json *j, const char *key, const struct http_server *s, const struct instance *i,
+                  const struct consul_check *c, uint64_t revision)
+{
+    char id[HTTP_ID_MAX];
+    if (key != NULL)
+        json_name(j, key);
+    json_open(j, NULL, '{');
+    members(j, consul_node_name(s, i), c);
+    json_text(j, "ServiceID", http_service_id(i, id));
+    json_text(j, "ServiceName", i->service->name);
+    consul_tags(j, "ServiceTags", i);
+    rest(j, c->type, revision);
+}
+
+void consul_node_check(struct json *j, const struct http_server *s)
+{
+    static const struct consul_check alive = {.id = "serfHealth",
+                                              .name = "Serf Health Status",
+                                              .status = CHECK_PASSING,
+                                              .notes = "",
+                                              .output = "Agent alive and reachable"};
+    json_open(j, NULL, '{');
+    members(j, s->node, &alive);
+    json_text(j, "ServiceID", "");
+    json_text(j, "ServiceName", "");
+    json_open(j, "ServiceTags", '[');
+    json_close(j, ']');
+    rest(j, "", 1);
+}

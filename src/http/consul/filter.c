@@ -1,0 +1,260 @@
+/* Reads the expression and decides it in one go, for each element anew: who filters in a query does so over few.
+ *
+ *     either  := both { "or" both }          both := one { "and" one }
+ *     one     := "not" one | "(" either ")" | value ["not"] "in" selector | selector test
+ *     test    := ("==" | "!=") value | ["not"] "contains" value | "is" ["not"] "empty"
+ *
+ * What can go wrong: it is no such expression, or is longer or nested deeper than anybody writes. */
+#include "http/consul/filter.h"
+
+#include <jansson.h>
+#include <stdio.h>
+
+#define DEPTH_MAX 32
+#define WORD_MAX  256
+#define TEXT_MAX  1024 /* it is read for each of thousands of elements, while all others wait */
+
+struct reading {
+    const char *at;
+    const json_t *element;
+    unsigned depth;
+    bool is_wrong;
+    char word[WORD_MAX]; /* the latest one */
+    bool is_quoted;
+};
+
+static bool either(struct reading *r);
+
+/* ── words ── */
+
+static void skip_blanks(struct reading *r)
+{
+    r->at += strspn(r->at, " \t\n");
+}
+
+static void take(struct reading *r, const char *from, size_t len)
+{
+    if (len >= WORD_MAX) {
+        r->is_wrong = true;
+        len = 0;
+    }
+    memcpy(r->word, from, len);
+    r->word[len] = '\0';
+}
+
+/* A text in quotes, or what stands up to a blank or an operator. */
+static bool word(struct reading *r)
+{
+    skip_blanks(r);
+    r->is_quoted = *r->at == '"' || *r->at == '`';
+    if (r->is_quoted) {
+        const char *from = r->at + 1, *end = strchr(from, *r->at);
+        if (end == NULL)
+            return false;
+        take(r, from, (size_t)(end - from));
+        r->at = end + 1;
+        return true;
+    }
+    size_t len = 0;
+    while (r->at[len] != '\0' && strchr(" \t\n()=!", r->at[len]) == NULL) {
+        const char *end = r->at[len] == '[' ? strchr(r->at + len, ']') : NULL;
+        len = end != NULL ? (size_t)(end - r->at) + 1 : len + 1;
+    }
+    take(r, r->at, len);
+    r->at += len;
+    return len > 0;
+}
+
+static bool accept(struct reading *r, const char *text)
+{
+    size_t len = strlen(text);
+    skip_blanks(r);
+    bool is_name = text[0] >= 'a' && text[0] <= 'z';
+    if (strncmp(r->at, text, len) != 0 || (is_name && r->at[len] != '\0' && strchr(" \t\n(\"`", r->at[len]) == NULL))
+        return false;
+    r->at += len;
+    return true;
+}
+
+/* ── values ── */
+
+/* "Service.Meta.version" or "Meta[\"a.b\"]"; NULL: there is no such thing. Uses the word up. */
+static const json_t *selected(struct reading *r)
+{
+    const json_t *at = r->element;
+    char *name = r->word;
+    while (at != NULL && *name != '\0') {
+        size_t len = strcspn(name, ".[");
+        char end = name[len];
+        if (name[0] == '[') {
+            char *close = strchr(name, ']');
+            size_t quoted = close != NULL && name[1] == '"' && close > name + 2;
+            if (close == NULL)
+                return NULL;
+            *(close - quoted) = '\0';
+            at = json_object_get(at, name + 1 + quoted);
+            name = close + 1 + (close[1] == '.');
+            continue;
+        }
+        name[len] = '\0';
+        at = json_object_get(at, name);
+        if (end == '[') {
+            name[len] = '[';
+            name += len;
+        } else {
+            name += len + (end == '.');
+        }
+    }
+    return at;
+}
+
+static bool is_equal(const json_t *value, const char *text)
+{
+    char number[32];
+    if (json_is_integer(value)) {
+        snprintf(number, sizeof(number), "%" JSON_INTEGER_FORMAT, json_integer_value(value));
+        return strcmp(number, text) == 0;
+    }
+    if (json_is_boolean(value))
+        return strcmp(json_is_true(value) ? "true" : "false", text) == 0;
+    return json_is_string(value) && strcmp(json_string_value(value), text) == 0;
+}
+
+/* A member of a list, a key of an object, a part of a text. */
+static bool contains(const json_t *value, const char *text)
+{
+    for (size_t i = 0; i < json_array_size(value); i++)
+        if (is_equal(json_array_get(value, i), text))
+            return true;
+    return json_object_get(value, text) != NULL ||
+           (json_is_string(value) && strstr(json_string_value(value), text) != NULL);
+}
+
+static bool is_empty(const json_t *value)
+{
+    return json_array_size(value) + json_object_size(value) + json_string_length(value) == 0;
+}
+
+/* ── expressions ── */
+
+static bool wrong(struct reading *r)
+{
+    r->is_wrong = true;
+    return false;
+}
+
+/* What follows a selector. */
+static bool test(struct reading *r, const json_t *value)
+{
+    if (accept(r, "is")) {
+        bool is_not = accept(r, "not");
+        return accept(r, "empty") ? is_empty(value) != is_not : wrong(r);
+    }
+    bool is_not = accept(r, "!=");
+    if (is_not || accept(r, "=="))
+        return word(r) ? is_equal(value, r->word) != is_not : wrong(r);
+    is_not = accept(r, "not");
+    if (accept(r, "contains"))
+        return word(r) ? contains(value, r->word) != is_not : wrong(r);
+    return wrong(r);
+}
+
+static bool comparison(struct reading *r)
+{
+    char value[WORD_MAX];
+    if (!word(r))
+        return wrong(r);
+    const char *after = r->at;
+    bool is_not = accept(r, "not");
+    if (accept(r, "in")) {
+        memcpy(value, r->word, sizeof(value));
+        return word(r) ? contains(selected(r), value) != is_not : wrong(r);
+    }
+    r->at = after;
+    return r->is_quoted ? wrong(r) : test(r, selected(r));
+}
+
+static bool one(struct reading *r)
+{
+    bool is;
+    if (r->is_wrong || ++r->depth > DEPTH_MAX)
+        return wrong(r);
+    if (accept(r, "not")) {
+        is = !one(r);
+    } else if (accept(r, "(")) {
+        is = either(r);
+        if (!accept(r, ")"))
+            return wrong(r);
+    } else {
+        is = comparison(r);
+    }
+    r->depth--;
+    return is;
+}
+
+static bool both(struct reading *r)
+{
+    bool is = one(r);
+    while (!r->is_wrong && accept(r, "and"))
+        is = one(r) && is;
+    return is;
+}
+
+static bool either(struct reading *r)
+{
+    bool is = both(r);
+    while (!r->is_wrong && accept(r, "or"))
+        is = both(r) || is;
+    return is;
+}
+
+static bool decide(const char *text, const json_t *element, bool *is_wrong)
+{
+    struct reading r = {.at = text, .element = element};
+    bool is = either(&r);
+    skip_blanks(&r);
+    *is_wrong = r.is_wrong || *r.at != '\0';
+    return is && !*is_wrong;
+}
+
+int http_filter_check(const char *text, struct err *e)
+{
+    bool is_wrong = false;
+    if (text != NULL && strlen(text) > TEXT_MAX)
+        return err_set(e, ERR_BADARG, "a filter has at most %d bytes", TEXT_MAX);
+    if (text != NULL && text[0] != '\0')
+        (void)decide(text, NULL, &is_wrong);
+    return is_wrong ? err_set(e, ERR_BADARG, "Failed to create boolean expression evaluator: \"%.100s\"", text) : 0;
+}
+
+/* ── elements ── */
+
+struct http_mark http_filter_mark(const struct json *j)
+{
+    return (struct http_mark){.before = *j, .len = j->out->len};
+}
+
+/* Where the value begins: behind a comma, blanks and its key. */
+static const char *value_of(const char *at)
+{
+    at += strspn(at, ", \n");
+    if (*at != '"')
+        return at;
+    for (at++; *at != '"'; at++)
+        at += *at == '\\';
+    return at + 1 + strspn(at + 1, ": ");
+}
+
+void http_filter_apply(const char *text, struct json *j, const struct http_mark *mark)
+{
+    bool is_wrong;
+    if (text == NULL || text[0] == '\0' || j->out->failed)
+        return;
+    json_t *element = json_loads(value_of(buf_cstr(j->out) + mark->len), JSON_DECODE_ANY, NULL);
+    bool fits = element != NULL && decide(text, element, &is_wrong);
+    json_decref(element);
+    if (!fits) {
+        j->out->len = mark->len;
+        *j = mark->before;
+    }
+}

@@ -1,0 +1,394 @@
+/* An entry for each name that cannot be computed; its text is the description's. A change of description takes the old
+ * entries out and puts the new ones in.
+ *
+ *     by_text ──► newest "ext" ◄──► "ext" ◄──► "ext" ◄── by_instance
+ *
+ * Thousands may have the same text, as all services of one node have: so only the newest of them is found by it, and
+ * the others hang on that one.
+ *
+ * What can go wrong: no memory for an entry. Then the next look-up walks the registry and makes them all anew. */
+#include "http/consul/ids.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/hash.h"
+#include "base/list.h"
+#include "base/map.h"
+
+#define ID_HASH_LEN 12 /* hexadecimal digits that make an id unique again */
+
+enum entry_kind { ENTRY_SERVICE, ENTRY_CHECK, ENTRY_NODE };
+
+struct entry {
+    struct map_node by_text; /* of the newest only */
+    struct map_node by_instance;
+    struct list same; /* a ring of those with this kind and text, from the newest to the oldest */
+    struct instance *instance;
+    const char *text; /* part of the instance's description */
+    uint16_t check;
+    uint8_t kind;
+    bool is_newest;
+};
+
+struct http_ids {
+    struct registry *registry;
+    struct map by_text, by_instance;
+    uint64_t key;
+    bool is_partial; /* there was no memory for an entry */
+};
+
+/* ── metadata ── */
+
+const char *http_meta(const struct description *d, const char *key)
+{
+    for (uint16_t i = 0; i < d->n_meta; i++)
+        if (strcmp(d->more->meta[i].key, key) == 0)
+            return d->more->meta[i].value;
+    return NULL;
+}
+
+static bool has_prefix(const char *text, const char *prefix)
+{
+    return strncmp(text, prefix, strlen(prefix)) == 0;
+}
+
+bool http_meta_is_ours(const char *key)
+{
+    return strcmp(key, META_ID) == 0 || strcmp(key, META_NODE) == 0 || has_prefix(key, META_CHECK) ||
+           has_prefix(key, META_CHECKNAME);
+}
+
+/* What a pair of the metadata names. */
+static bool kind_of(const struct meta *m, uint8_t *kind, uint16_t *check)
+{
+    *check = 0;
+    if (strcmp(m->key, META_ID) == 0)
+        *kind = ENTRY_SERVICE;
+    else if (strcmp(m->key, META_NODE) == 0)
+        *kind = ENTRY_NODE;
+    else if (has_prefix(m->key, META_CHECK)) {
+        *kind = ENTRY_CHECK;
+        *check = (uint16_t)(strtoul(m->key + strlen(META_CHECK), NULL, 10) - 1);
+    } else
+        return false;
+    return true;
+}
+
+/* ── entries ── */
+
+static uint64_t hash_of(const struct http_ids *ids, uint8_t kind, const char *text)
+{
+    return hash_bytes(text, strlen(text), ids->key + kind);
+}
+
+static uint64_t hash_of_instance(const struct http_ids *ids, const struct instance *i)
+{
+    return hash_mix((uintptr_t)i ^ HASH_C1, ids->key ^ HASH_C2);
+}
+
+/* The newest one. */
+static struct entry *first_entry(const struct http_ids *ids, uint8_t kind, const char *text)
+{
+    for (struct map_node *n = map_first(&ids->by_text, hash_of(ids, kind, text)); n != NULL; n = map_next(n)) {
+        struct entry *e = CONTAINER_OF(n, struct entry, by_text);
+        if (e->kind == kind && strcmp(e->text, text) == 0)
+            return e;
+    }
+    return NULL;
+}
+
+static struct entry *next_entry(const struct entry *e)
+{
+    struct entry *next = CONTAINER_OF(e->same.next, struct entry, same);
+    return next->is_newest ? NULL : next;
+}
+
+static struct entry *entry_of(const struct http_ids *ids, const struct instance *i)
+{
+    for (struct map_node *n = map_first(&ids->by_instance, hash_of_instance(ids, i)); n != NULL; n = map_next(n)) {
+        struct entry *e = CONTAINER_OF(n, struct entry, by_instance);
+        if (e->instance == i)
+            return e;
+    }
+    return NULL;
+}
+
+static void insert(struct http_ids *ids, struct entry *e)
+{
+    struct entry *before = first_entry(ids, e->kind, e->text);
+    list_init(&e->same);
+    if (before != NULL) {
+        map_remove(&ids->by_text, &before->by_text);
+        before->is_newest = false;
+        list_push(&before->same, &e->same);
+    }
+    e->is_newest = true;
+    map_insert(&ids->by_text, &e->by_text, hash_of(ids, e->kind, e->text));
+    map_insert(&ids->by_instance, &e->by_instance, hash_of_instance(ids, e->instance));
+}
+
+/* No text is read: of those that are left, too, it may be gone. */
+static void drop(struct http_ids *ids, struct entry *e)
+{
+    struct entry *next = next_entry(e);
+    if (e->is_newest)
+        map_remove(&ids->by_text, &e->by_text);
+    if (e->is_newest && next != NULL) {
+        next->is_newest = true;
+        map_insert(&ids->by_text, &next->by_text, e->by_text.hash);
+    }
+    list_remove(&e->same);
+    map_remove(&ids->by_instance, &e->by_instance);
+    free(e);
+}
+
+static void add(struct http_ids *ids, struct instance *i)
+{
+    const struct description *d = i->desc;
+    for (uint16_t k = 0; d != NULL && k < d->n_meta; k++) {
+        struct entry e = {.instance = i, .text = d->more->meta[k].value};
+        if (!kind_of(&d->more->meta[k], &e.kind, &e.check))
+            continue;
+        struct entry *new = malloc(sizeof(*new));
+        if (new == NULL) {
+            ids->is_partial = true;
+            return;
+        }
+        *new = e;
+        insert(ids, new);
+    }
+}
+
+static void clear(struct http_ids *ids)
+{
+    for (struct map_node *n = map_each(&ids->by_instance, NULL), *next; n != NULL; n = next) {
+        next = map_each(&ids->by_instance, n);
+        drop(ids, CONTAINER_OF(n, struct entry, by_instance));
+    }
+}
+
+static void fill(struct http_ids *ids)
+{
+    ids->is_partial = false;
+    for (struct service *s = registry_each(ids->registry, NULL); s != NULL; s = registry_each(ids->registry, s))
+        for (struct list *at = s->ordered.next; at != &s->ordered; at = at->next)
+            add(ids, CONTAINER_OF(at, struct instance, link));
+}
+
+int http_ids_new(struct registry *registry, uint64_t key, struct http_ids **out)
+{
+    struct http_ids *ids = calloc(1, sizeof(*ids));
+    if (ids == NULL || map_init(&ids->by_text) != 0 || map_init(&ids->by_instance) != 0) {
+        if (ids != NULL)
+            map_fini(&ids->by_text);
+        free(ids);
+        return ERR_NOMEM;
+    }
+    ids->registry = registry;
+    ids->key = key;
+    fill(ids);
+    *out = ids;
+    return 0;
+}
+
+void http_ids_free(struct http_ids *ids)
+{
+    if (ids == NULL)
+        return;
+    clear(ids);
+    map_fini(&ids->by_text);
+    map_fini(&ids->by_instance);
+    free(ids);
+}
+
+void http_ids_change(struct http_ids *ids, const struct effect *x)
+{
+    if (x->u.change.instance == NULL || (x->u.change.old_desc == x->u.change.new_desc && !x->u.change.gone))
+        return;
+    for (struct entry *e; (e = entry_of(ids, x->u.change.instance)) != NULL;)
+        drop(ids, e);
+    if (!x->u.change.gone)
+        add(ids, x->u.change.instance);
+}
+
+/* ── looking up ── */
+
+static struct entry *first(struct http_ids *ids, uint8_t kind, const char *text)
+{
+    if (ids->is_partial) {
+        clear(ids);
+        fill(ids);
+    }
+    return first_entry(ids, kind, text);
+}
+
+/* Metadata that did not come through here may name checks that there are not. */
+static bool is_there(const struct entry *e)
+{
+    return e->kind != ENTRY_CHECK || e->check < http_n_checks(e->instance);
+}
+
+/* How far away is it? This agent comes first, then others, then nodes without one. */
+static int distance(const struct instance *i)
+{
+    return http_meta(i->desc, META_NODE) != NULL ? 2 : i->owner != NULL;
+}
+
+static struct entry *find(struct http_ids *ids, uint8_t kind, const char *text)
+{
+    struct entry *best = NULL;
+    for (struct entry *e = first(ids, kind, text); e != NULL && (best == NULL || distance(best->instance) > 0);
+         e = next_entry(e))
+        if (is_there(e) && (best == NULL || distance(e->instance) < distance(best->instance)))
+            best = e;
+    return best;
+}
+
+struct instance *http_ids_same(struct http_ids *ids, const char *node, const char *service_id)
+{
+    for (struct entry *e = first(ids, ENTRY_SERVICE, service_id); e != NULL; e = next_entry(e)) {
+        const char *its = http_meta(e->instance->desc, META_NODE);
+        if (node != NULL ? its != NULL && strcmp(its, node) == 0 : distance(e->instance) == 0)
+            return e->instance;
+    }
+    return NULL;
+}
+
+/* "web:10-0-0-5-8080" */
+static struct instance *find_plain(const struct http_ids *ids, const char *text)
+{
+    char name[SERVICE_NAME_MAX + 1];
+    size_t len = strcspn(text, ":");
+    if (text[len] == '\0' || len > SERVICE_NAME_MAX || strlen(text + len + 1) > INSTANCE_ID_MAX)
+        return NULL;
+    memcpy(name, text, len);
+    name[len] = '\0';
+    struct instance *i = registry_find(ids->registry, name, text + len + 1);
+    return i != NULL && http_meta(i->desc, META_ID) == NULL ? i : NULL;
+}
+
+struct instance *http_ids_service(struct http_ids *ids, const char *service_id)
+{
+    const struct entry *e = find(ids, ENTRY_SERVICE, service_id);
+    return e != NULL ? e->instance : find_plain(ids, service_id);
+}
+
+struct instance *http_ids_check(struct http_ids *ids, const char *check_id, uint16_t *check)
+{
+    char id[HTTP_ID_MAX];
+    const struct entry *e = find(ids, ENTRY_CHECK, check_id);
+    if (e != NULL) {
+        *check = e->check;
+        return e->instance;
+    }
+    if (!has_prefix(check_id, "service:") || strlen(check_id) >= sizeof(id))
+        return NULL;
+    struct instance *i = http_ids_service(ids, check_id + strlen("service:"));
+    for (int is_numbered = 0; is_numbered < 2; is_numbered++) {
+        for (uint16_t k = 0; i != NULL && k < http_n_checks(i); k++) {
+            if (strcmp(http_check_id(i, k, id), check_id) == 0) {
+                *check = k;
+                return i;
+            }
+        }
+        const char *number = strrchr(check_id, ':');
+        snprintf(id, sizeof(id), "%.*s", (int)(number - check_id), check_id);
+        i = strlen(id) > strlen("service:") ? http_ids_service(ids, id + strlen("service:")) : NULL;
+    }
+    return NULL;
+}
+
+struct instance *http_ids_of_node(struct http_ids *ids, const char *node)
+{
+    struct entry *e = first(ids, ENTRY_NODE, node);
+    return e != NULL ? e->instance : NULL;
+}
+
+/* ── names ── */
+
+uint16_t http_n_checks(const struct instance *i)
+{
+    return i->checks != NULL ? i->checks->n : i->desc->n_checks;
+}
+
+char *http_service_id(const struct instance *i, char out[HTTP_ID_MAX])
+{
+    const char *id = http_meta(i->desc, META_ID);
+    if (id != NULL)
+        snprintf(out, HTTP_ID_MAX, "%s", id);
+    else
+        snprintf(out, HTTP_ID_MAX, "%s:%s", i->service->name, i->desc->id);
+    return out;
+}
+
+char *http_check_id(const struct instance *i, uint16_t check, char out[HTTP_ID_MAX])
+{
+    char key[32], service_id[HTTP_ID_MAX];
+    snprintf(key, sizeof(key), META_CHECK "%u", check + 1U);
+    const char *id = http_meta(i->desc, key);
+    if (id != NULL)
+        snprintf(out, HTTP_ID_MAX, "%s", id);
+    else if (http_n_checks(i) > 1)
+        snprintf(out, HTTP_ID_MAX, "service:%.230s:%u", http_service_id(i, service_id), check + 1U);
+    else
+        snprintf(out, HTTP_ID_MAX, "service:%.240s", http_service_id(i, service_id));
+    return out;
+}
+
+/* FNV-1a: every node and every version must find the same id. */
+static uint64_t stable_hash(const char *text)
+{
+    uint64_t h = UINT64_C(0xcbf29ce484222325);
+    for (; *text != '\0'; text++)
+        h = (h ^ (unsigned char)*text) * UINT64_C(0x100000001b3);
+    return h;
+}
+
+static bool is_alnum(char c)
+{
+    return (c >= '0' && c <= '9') || (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z');
+}
+
+/* A label that is as near to the text as one can be. */
+static void make_label(const char *text, char out[INSTANCE_ID_MAX + 1])
+{
+    size_t len = 0;
+    for (const char *at = text; *at != '\0' && len < INSTANCE_ID_MAX - ID_HASH_LEN - 1; at++)
+        if (is_alnum(*at))
+            out[len++] = *at;
+        else if (len > 0 && out[len - 1] != '-')
+            out[len++] = '-';
+    while (len > 0 && out[len - 1] == '-')
+        len--;
+    snprintf(out + len, INSTANCE_ID_MAX + 1 - len, "%s%012" PRIx64, len > 0 ? "-" : "", stable_hash(text) >> 16);
+}
+
+const char *http_instance_id(const char *service, const char *service_id, const char *node,
+                             char out[INSTANCE_ID_MAX + 1], const char **keep)
+{
+    char a[HTTP_ID_MAX], b[HTTP_ID_MAX], both[2 * HTTP_ID_MAX];
+    size_t len = strlen(service);
+    if (service_id == NULL || service_id[0] == '\0')
+        service_id = service;
+    *keep = service_id;
+    if (strlen(service_id) >= HTTP_ID_MAX || len >= HTTP_ID_MAX)
+        return NULL; /* the registry refuses what is too long */
+    if (strcmp(label_fold(service, a), label_fold(service_id, b)) == 0)
+        return NULL;
+    if (node != NULL) { /* another node may have the same one */
+        snprintf(both, sizeof(both), "%s:%.254s", service_id, node);
+        make_label(both, out);
+        return out;
+    }
+    if (strncmp(a, b, len) == 0 && service_id[len] == ':' && instance_id_check(service_id + len + 1, NULL) == 0) {
+        *keep = NULL;
+        return strcpy(out, service_id + len + 1);
+    }
+    if (instance_id_check(service_id, NULL) == 0)
+        return strcpy(out, service_id);
+    make_label(service_id, out);
+    return out;
+}

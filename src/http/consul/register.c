@@ -1,0 +1,303 @@
+/* What makes or replaces a registration: agent/service/register, agent/check/register and deregister, catalog/register.
+ *
+ * The happy path: the JSON becomes a description, EVENT_REGISTER makes it hold. Up to two events more follow: the first
+ * status of a TTL check, if the request gives one, and the end of the instance that had this ServiceID before, because
+ * Consul's ids are unique on their agent, whatever the service.
+ *
+ * What can go wrong: what Consul refuses (400, its words), a service that the token may not write (403), a store that
+ * does not answer (500). */
+#include "http/consul/consul.h"
+#include "http/consul/decode.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+
+struct registering {
+    char service[SERVICE_NAME_MAX + 1], id[INSTANCE_ID_MAX + 1];         /* what is registered */
+    char old_service[SERVICE_NAME_MAX + 1], old_id[INSTANCE_ID_MAX + 1]; /* what had its ServiceID before */
+    enum check_status initial;                                           /* still to be reported; CHECK_NONE: nothing */
+    bool has_old;
+    bool is_apart;   /* another agent has the id that the instance would have */
+    bool is_catalog; /* the reply is `true` */
+};
+
+/* ── replies ── */
+
+enum http_outcome consul_refused(struct http_call *call, const struct effect *x)
+{
+    int code = x->u.reply.code;
+    bool is_bad = code == ERR_BADARG || code == ERR_LIMIT;
+    return http_fail(call, is_bad ? 400 : code == ERR_NOLEASE ? 404 : 500, "%s", x->u.reply.text);
+}
+
+enum http_outcome consul_done(struct http_call *call, bool is_catalog)
+{
+    struct json j;
+    if (consul_begin(call, 0, &j)) {
+        if (is_catalog)
+            json_raw(&j, NULL, "true", 4);
+        else
+            call->reply->type = NULL;
+    }
+    return HTTP_REPLIED;
+}
+
+static enum http_outcome bad(struct http_call *call, const struct err *e)
+{
+    return http_fail(call, e->code == ERR_NOMEM ? 500 : 400, "%s", e->text);
+}
+
+json_t *consul_body(struct http_call *call)
+{
+    json_error_t e;
+    json_t *json = json_loadb(call->request->body, call->request->body_len, 0, &e);
+    if (json == NULL || !json_is_object(json)) {
+        (void)http_fail(call, 400, "Request decode failed: %s", json == NULL ? e.text : "an object is expected");
+        json_decref(json);
+        return NULL;
+    }
+    return json;
+}
+
+void consul_free_json(void *json)
+{
+    json_decref(json);
+}
+
+/* ── the events, one after the other ── */
+
+static enum http_outcome report_initial(struct http_call *call, struct registering *r)
+{
+    const struct instance *i = registry_find(call->server->parts->registry, r->service, r->id);
+    enum check_status status = r->initial;
+    r->initial = CHECK_NONE;
+    if (i == NULL || i->state != STATE_STARTING)
+        return HTTP_REPLIED;
+    call->event = (struct event){.type = EVENT_REPORT, .service = r->service, .id = r->id, .u.report.status = status};
+    return HTTP_EVENT;
+}
+
+static bool is_same(const char *a, const char *b)
+{
+    char x[HTTP_ID_MAX], y[HTTP_ID_MAX];
+    return strcmp(label_fold(a, x), label_fold(b, y)) == 0;
+}
+
+/* After each answer. Only the first event can fail the request: the others mend what follows from it. */
+static enum http_outcome go_on(struct http_call *call)
+{
+    struct registering *r = call->state;
+    if (call->step == 1 && call->answer->u.reply.code != 0)
+        return consul_refused(call, call->answer);
+    if (r->initial != CHECK_NONE && report_initial(call, r) == HTTP_EVENT)
+        return HTTP_EVENT;
+    if (r->has_old && !(is_same(r->old_id, r->id) && is_same(r->old_service, r->service))) {
+        r->has_old = false;
+        call->event = (struct event){.type = EVENT_DEREGISTER, .service = r->old_service, .id = r->old_id};
+        return HTTP_EVENT;
+    }
+    return consul_done(call, r->is_catalog);
+}
+
+/* Heartbeats name nothing but an id. So who registers one that is in use must have the right to write that service,
+ * too. */
+static bool may_use_ids(struct http_call *call, const struct consul_draft *d, const struct instance *old)
+{
+    bool may = old == NULL || http_may(call, RIGHT_WRITE, old->service->name);
+    for (size_t k = 0; may && k < d->n_checks; k++) {
+        uint16_t ignored;
+        const char *id = d->checks[k].id;
+        const struct instance *i = id != NULL ? http_ids_check(call->server->ids, id, &ignored) : NULL;
+        may = i == NULL || http_may(call, RIGHT_WRITE, i->service->name);
+    }
+    return may;
+}
+
+/* Another instance of this ServiceID, on this agent, is replaced. False: the token may not do that. */
+static bool remember_old(struct http_call *call, struct registering *r, const struct consul_draft *d)
+{
+    const char *service_id = d->service_id != NULL && d->service_id[0] != '\0' ? d->service_id : d->service;
+    const struct instance *old = http_ids_same(call->server->ids, d->node, service_id);
+    if (!may_use_ids(call, d, old))
+        return false;
+    if (old == NULL || registry_file(call->server->parts->registry, old) != NULL)
+        return true;
+    r->has_old = true;
+    snprintf(r->old_service, sizeof(r->old_service), "%s", old->service->name);
+    snprintf(r->old_id, sizeof(r->old_id), "%s", old->desc->id);
+    return true;
+}
+
+static enum http_outcome submit(struct http_call *call, struct consul_draft *d, const char *address, bool is_catalog)
+{
+    struct err e;
+    struct description *desc;
+    if (!http_may(call, RIGHT_WRITE, d->service))
+        return http_fail(call, 403, "Permission denied");
+    struct registering *r = call->state;
+    if (r == NULL && (r = calloc(1, sizeof(*r))) == NULL)
+        return http_fail(call, 500, "%s", err_meaning(ERR_NOMEM));
+    call->state = r;
+    call->free_state = free;
+    d->apart = r->is_apart ? call->server->node : NULL;
+    if (service_name_check(d->service, &e) != 0 || consul_draft_build(d, call->server, address, &desc, &e) != 0)
+        return bad(call, &e);
+    r->initial = d->initial;
+    r->is_catalog = is_catalog;
+    snprintf(r->service, sizeof(r->service), "%s", d->service);
+    snprintf(r->id, sizeof(r->id), "%s", desc->id);
+    if (!remember_old(call, r, d)) {
+        description_unref(desc);
+        return http_fail(call, 403, "Permission denied");
+    }
+    call->event = (struct event){.type = EVENT_REGISTER, .service = r->service, .id = r->id};
+    call->event.u.reg.desc = desc;
+    call->event.u.reg.spares_others = d->node == NULL && !r->is_apart;
+    return HTTP_EVENT;
+}
+
+/* Is there an answer to go on with? In a cluster agents share the registry, but not their ids: where another one has
+ * this id the request begins anew, to be called after its node, too. Who registers the same address and port at another
+ * node is the same one, which has moved there. */
+static bool is_answered(struct http_call *call)
+{
+    struct registering *r = call->state;
+    if (call->step == 1 && call->answer->u.reply.code == ERR_MOVED) {
+        r->is_apart = true;
+        call->step = 0;
+    }
+    return call->step > 0;
+}
+
+/* ── agent/service/register ── */
+
+/* Where the instance is if it does not say so: who registers from another machine means itself. */
+static const char *default_address(const struct http_call *call)
+{
+    return call->request->peer != NULL ? call->request->peer : call->server->node_address;
+}
+
+enum http_outcome consul_register(struct http_call *call)
+{
+    struct consul_draft d;
+    struct err e;
+    if (is_answered(call))
+        return go_on(call);
+    json_t *json = consul_body(call);
+    if (json == NULL)
+        return HTTP_REPLIED;
+    enum http_outcome out =
+        consul_draft_read(&d, json, "name", &e) == 0 ? submit(call, &d, default_address(call), false) : bad(call, &e);
+    consul_draft_fini(&d);
+    json_decref(json);
+    return out;
+}
+
+/* ── checks of a service that is there ── */
+
+static enum http_outcome resubmit(struct http_call *call, const struct instance *i, const json_t *check, int without)
+{
+    struct consul_draft d;
+    struct err e = {.code = ERR_NOMEM, .text = "out of memory"};
+    int rc = consul_draft_take(&d, i);
+    if (rc == 0 && check != NULL)
+        rc = consul_draft_add_check(&d, check, &e);
+    if (rc == 0 && without >= 0) {
+        d.n_checks--;
+        memmove(&d.checks[without], &d.checks[without + 1], (d.n_checks - (size_t)without) * sizeof(*d.checks));
+    }
+    enum http_outcome out = rc == 0 ? submit(call, &d, NULL, false) : bad(call, &e);
+    consul_draft_fini(&d);
+    return out;
+}
+
+/* Its CheckID is its name, unless it has one. */
+static json_t *name_check(json_t *json, const char *name)
+{
+    if (consul_member(json, "checkid") == NULL && consul_member(json, "id") == NULL)
+        (void)json_object_set_new(json, "CheckID", json_string(name)); /* without memory it is called by its number */
+    return json;
+}
+
+enum http_outcome consul_check_register(struct http_call *call)
+{
+    const char *name, *service_id;
+    struct err e;
+    if (is_answered(call))
+        return go_on(call);
+    json_t *json = consul_body(call);
+    if (json == NULL)
+        return HTTP_REPLIED;
+    enum http_outcome out;
+    const struct instance *i = NULL;
+    if (consul_text(json, "name", &name, &e) != 0 || consul_text(json, "serviceid", &service_id, &e) != 0)
+        out = bad(call, &e);
+    else if (name == NULL || name[0] == '\0')
+        out = http_fail(call, 400, "Missing check name");
+    else if (service_id == NULL || service_id[0] == '\0')
+        out = http_fail(call, 400, "Missing ServiceID: a check belongs to a service here, not to a node");
+    else if ((i = http_ids_service(call->server->ids, service_id)) == NULL)
+        out = http_fail(call, 500, "ServiceID \"%.200s\" does not exist", service_id);
+    else
+        out = resubmit(call, i, name_check(json, name), -1);
+    json_decref(json);
+    return out;
+}
+
+enum http_outcome consul_check_deregister(struct http_call *call)
+{
+    uint16_t check;
+    if (is_answered(call))
+        return go_on(call);
+    const struct instance *i = http_ids_check(call->server->ids, call->args[0], &check);
+    if (i == NULL || check >= i->desc->n_checks) /* one of its [service NAME] section stays */
+        return consul_done(call, false);
+    return resubmit(call, i, NULL, check);
+}
+
+/* ── catalog/register: an instance on a node that has no agent ── */
+
+/* The status that somebody else found out. Nobody here checks, so one that is not passing is a check that waits long
+ * for a report. */
+static int take_status(struct consul_draft *d, json_t *body, struct err *e)
+{
+    json_t *check = consul_member(body, "check"), *list = consul_member(body, "checks");
+    if (check == NULL)
+        check = json_array_get(list, 0);
+    const char *status = json_string_value(consul_member(check, "status"));
+    if (status == NULL || strcmp(status, "passing") == 0)
+        return 0;
+    json_t *ttl = json_copy(check);
+    int rc = ttl == NULL || json_object_set_new(ttl, "TTL", json_string("24h")) != 0 ? ERR_NOMEM : 0;
+    if (rc == 0)
+        rc = consul_draft_add_check(d, ttl, e);
+    json_decref(ttl);
+    return rc;
+}
+
+enum http_outcome consul_catalog_register(struct http_call *call)
+{
+    const char *node = NULL, *address = NULL;
+    struct consul_draft d = {.service = NULL};
+    struct err e = {.code = ERR_NOMEM, .text = "out of memory"};
+    if (is_answered(call))
+        return go_on(call);
+    json_t *json = consul_body(call);
+    if (json == NULL)
+        return HTTP_REPLIED;
+    json_t *service = consul_member(json, "service");
+    int rc = consul_text(json, "node", &node, &e);
+    rc = rc == 0 ? consul_text(json, "address", &address, &e) : rc;
+    if (rc == 0 && (node == NULL || address == NULL))
+        rc = err_set(&e, ERR_BADARG, "Must provide node and address");
+    if (rc == 0 && !json_is_object(service))
+        rc = err_set(&e, ERR_BADARG, "Must provide a service: a node alone is not kept here");
+    rc = rc == 0 ? consul_draft_read(&d, service, "service", &e) : rc;
+    rc = rc == 0 ? take_status(&d, json, &e) : rc;
+    if (rc == 0 && strcmp(node, call->server->node) != 0)
+        d.node = node;
+    enum http_outcome out = rc == 0 ? submit(call, &d, address, true) : bad(call, &e);
+    consul_draft_fini(&d);
+    json_decref(json);
+    return out;
+}

@@ -1,0 +1,61 @@
+/* Consul's paths. The rows are looked through in their order, so the busiest come first. Where a row takes GET for a
+ * write it is for clients of Consul before 1.0. */
+#include "http/consul/consul.h"
+#include "http/routes.h"
+
+#define READ(pattern, right, run) HTTP_GET, pattern, right, run
+#define WRITE(pattern, run)       HTTP_PUT, pattern, RIGHT_OWN, run
+#define WRITE_OLD(pattern, run)   HTTP_PUT | HTTP_GET, pattern, RIGHT_OWN, run, .is_write = true
+
+const struct http_route http_consul_routes[] = {
+    {READ("/v1/health/service/:service", RIGHT_READ, consul_health_service), .can_wait = true,
+     .query = "passing tag filter", .help = "The instances of a service with their checks."},
+    {WRITE_OLD("/v1/agent/check/pass/:check", consul_check_pass), .query = "note",
+     .help = "The heartbeat of a TTL check: all is well."},
+    {WRITE("/v1/agent/service/register", consul_register), .query = "replace-existing-checks",
+     .help = "Registers an instance, or replaces it."},
+    {WRITE_OLD("/v1/agent/service/deregister/:service", consul_deregister), .help = "Ends a registration."},
+    {WRITE_OLD("/v1/agent/service/maintenance/:service", consul_maintenance), .query = "enable reason",
+     .help = "Takes an instance out of the answers, as DRAIN does, or back in."},
+    {WRITE_OLD("/v1/agent/check/warn/:check", consul_check_warn), .query = "note",
+     .help = "The heartbeat of a TTL check: it still works."},
+    {WRITE_OLD("/v1/agent/check/fail/:check", consul_check_fail), .query = "note",
+     .help = "The heartbeat of a TTL check: it does not work."},
+    {WRITE("/v1/agent/check/update/:check", consul_check_update),
+     .help = "The same with Status and Output in the body."},
+    {WRITE("/v1/agent/check/register", consul_check_register), .help = "Adds a check to an instance."},
+    {WRITE_OLD("/v1/agent/check/deregister/:check", consul_check_deregister), .help = "Takes a check away."},
+    {READ("/v1/catalog/service/:service", RIGHT_READ, consul_catalog_service), .can_wait = true, .query = "tag filter",
+     .help = "The instances of a service."},
+    {READ("/v1/catalog/services", RIGHT_ANY, consul_catalog_services), .can_wait = true,
+     .help = "The names of all services, with their tags."},
+    {READ("/v1/catalog/nodes", RIGHT_ANY, consul_catalog_nodes), .can_wait = true, .query = "filter",
+     .help = "This server, and the nodes that catalog/register named."},
+    {READ("/v1/catalog/node/:node", RIGHT_ANY, consul_catalog_node), .can_wait = true, .query = "filter",
+     .help = "A node and its instances."},
+    {READ("/v1/catalog/datacenters", RIGHT_NONE, consul_catalog_datacenters), .help = "The only one: dc1."},
+    {WRITE("/v1/catalog/register", consul_catalog_register),
+     .help = "Registers an instance on a node without an agent, with its status."},
+    {WRITE("/v1/catalog/deregister", consul_catalog_deregister), .help = "Ends one instance of such a node, or all."},
+    {READ("/v1/health/checks/:service", RIGHT_READ, consul_health_checks), .can_wait = true, .query = "filter",
+     .help = "The checks of a service."},
+    {READ("/v1/health/state/:state", RIGHT_ANY, consul_health_state), .can_wait = true, .query = "filter",
+     .help = "All checks that are passing, warning or critical, or any."},
+    {READ("/v1/health/node/:node", RIGHT_ANY, consul_health_node), .can_wait = true, .query = "filter",
+     .help = "The checks of a node and of its instances."},
+    {READ("/v1/agent/services", RIGHT_ANY, consul_agent_services), .query = "filter",
+     .help = "The instances that this server keeps."},
+    {READ("/v1/agent/service/:service", RIGHT_OWN, consul_agent_service), .query = "hash wait",
+     .help = "One of them; with its hash the reply waits for a change."},
+    {READ("/v1/agent/checks", RIGHT_ANY, consul_agent_checks), .query = "filter", .help = "Their checks."},
+    {READ("/v1/agent/health/service/name/:service", RIGHT_READ, consul_agent_health_name), .query = "format",
+     .help = "How they are, by the name of their service: status 200, 429 (warning) or 503."},
+    {READ("/v1/agent/health/service/id/:service", RIGHT_OWN, consul_agent_health_id), .query = "format",
+     .help = "The same of one instance."},
+    {READ("/v1/agent/self", RIGHT_ANY, consul_agent_self), .help = "This server."},
+    {READ("/v1/agent/members", RIGHT_ANY, consul_agent_members), .query = "wan segment",
+     .help = "Likewise, in a list."},
+    {READ("/v1/status/leader", RIGHT_NONE, consul_leader), .help = "The address of a server that takes changes."},
+    {READ("/v1/status/peers", RIGHT_NONE, consul_peers), .help = "The same in a list."},
+    {.pattern = NULL},
+};

@@ -1,0 +1,99 @@
+/* What Consul's clients ask to learn whom they talk to. Here each server answers for itself. */
+#include "http/consul/consul.h"
+
+#include <stdio.h>
+
+/* of Consul's servers, and of their gossip: clients only want to see that there is a leader */
+#define RAFT_PORT      8300
+#define SERF_PORT      8301
+#define CONSUL_VERSION "1.10.12" /* whose interface this is */
+
+static void address(const struct http_call *call, char out[ADDRESS_TEXT_MAX + 8])
+{
+    const char *at = call->server->node_address;
+    snprintf(out, ADDRESS_TEXT_MAX + 8, strchr(at, ':') != NULL ? "[%s]:%u" : "%s:%u", at, RAFT_PORT);
+}
+
+enum http_outcome consul_leader(struct http_call *call)
+{
+    char text[ADDRESS_TEXT_MAX + 8];
+    struct json j;
+    address(call, text);
+    if (consul_begin(call, 0, &j))
+        json_text(&j, NULL, text);
+    return HTTP_REPLIED;
+}
+
+enum http_outcome consul_peers(struct http_call *call)
+{
+    char text[ADDRESS_TEXT_MAX + 8];
+    struct json j;
+    address(call, text);
+    if (consul_begin(call, 0, &j)) {
+        json_open(&j, NULL, '[');
+        json_text(&j, NULL, text);
+        json_close(&j, ']');
+    }
+    return HTTP_REPLIED;
+}
+
+static void member(struct json *j, const char *key, const struct http_server *s)
+{
+    json_open(j, key, '{');
+    json_text(j, "Name", s->node);
+    json_text(j, "Addr", s->node_address);
+    json_uint(j, "Port", SERF_PORT);
+    json_open(j, "Tags", '{');
+    json_text(j, "build", CONSUL_VERSION ":rollcall");
+    json_text(j, "dc", CONSUL_DATACENTER);
+    json_text(j, "role", "consul");
+    json_close(j, '}');
+    json_uint(j, "Status", 1); /* alive */
+    json_uint(j, "ProtocolMin", 1);
+    json_uint(j, "ProtocolMax", 5);
+    json_uint(j, "ProtocolCur", 2);
+    json_uint(j, "DelegateMin", 2);
+    json_uint(j, "DelegateMax", 5);
+    json_uint(j, "DelegateCur", 4);
+    json_close(j, '}');
+}
+
+enum http_outcome consul_agent_members(struct http_call *call)
+{
+    struct json j;
+    if (consul_begin(call, 0, &j)) {
+        json_open(&j, NULL, '[');
+        member(&j, NULL, call->server);
+        json_close(&j, ']');
+    }
+    return HTTP_REPLIED;
+}
+
+enum http_outcome consul_agent_self(struct http_call *call)
+{
+    const struct http_server *s = call->server;
+    char id[CONSUL_NODE_ID_MAX];
+    struct json j;
+    if (!consul_begin(call, 0, &j))
+        return HTTP_REPLIED;
+    json_open(&j, NULL, '{');
+    json_open(&j, "Config", '{');
+    json_text(&j, "Datacenter", CONSUL_DATACENTER);
+    json_text(&j, "PrimaryDatacenter", CONSUL_DATACENTER);
+    json_text(&j, "NodeName", s->node);
+    json_text(&j, "NodeID", consul_node_id(s->node, id));
+    json_text(&j, "Revision", s->version);
+    json_bool(&j, "Server", true);
+    json_text(&j, "Version", CONSUL_VERSION);
+    json_close(&j, '}');
+    json_open(&j, "DebugConfig", '{');
+    json_close(&j, '}');
+    member(&j, "Member", s);
+    json_open(&j, "Stats", '{');
+    json_close(&j, '}');
+    json_open(&j, "Meta", '{');
+    json_text(&j, "consul-network-segment", "");
+    json_close(&j, '}');
+    json_close(&j, '}');
+    return HTTP_REPLIED;
+}

@@ -1,0 +1,275 @@
+/* Pieces of JSON with the keys, order and types that Consul 1.10 writes. What this registry does not have (proxies,
+ * network segments, indexes of creation) is there with the value that a plain Consul has. */
+#include "http/consul/consul.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "base/hash.h"
+#include "http/cache.h"
+
+/* ── the head ── */
+
+bool consul_begin(struct http_call *call, uint64_t revision, struct json *j)
+{
+    if (!http_reply_begin(call, 200, "application/json"))
+        return false;
+    struct http_reply *r = call->reply;
+    if (revision != 0) {
+        http_reply_header(r, "X-Consul-Effective-Consistency", "%s", call->is_synced ? "consistent" : "leader");
+        http_reply_header(r, "X-Consul-Index", "%" PRIu64, revision);
+        http_reply_header(r, "X-Consul-Knownleader", "true");
+        http_reply_header(r, "X-Consul-Lastcontact", "0");
+        http_reply_header(r, "X-Consul-Query-Backend", "blocking-query");
+    }
+    *j = json_begin(&r->body, http_param(call, "pretty") != NULL);
+    return true;
+}
+
+enum http_outcome consul_list(struct http_call *call, uint64_t index, const struct http_list_kind *kind)
+{
+    struct json ignored;
+    return consul_begin(call, index, &ignored) ? http_list(call, kind) : HTTP_REPLIED;
+}
+
+/* The guard begins with a change of an instance, and may end without one. */
+static uint64_t index_of(uint64_t revision, bool is_guarded)
+{
+    return 2 * revision + !is_guarded;
+}
+
+uint64_t consul_index(const struct http_server *s, const struct service *service)
+{
+    if (service == NULL || service->revision == 0)
+        return index_of(s->end_revision, false);
+    return index_of(service->revision, service->is_guarded);
+}
+
+bool consul_must_wait(struct http_call *call, const char *service, uint64_t index)
+{
+    const char *text = http_param(call, "index");
+    uint64_t known = text != NULL ? strtoull(text, NULL, 10) : 0;
+    return known != 0 && index <= known && known <= index_of(registry_revision(call->server->parts->registry), false) &&
+           http_may_wait(call, TOPIC_SERVICE, service);
+}
+
+enum http_outcome consul_instances(struct http_call *call,
+                                   void (*write)(struct http_call *call, struct json *j, struct instance *i))
+{
+    const struct service *s = registry_service(call->server->parts->registry, call->args[0]);
+    uint64_t index = consul_index(call->server, s), version;
+    struct json j;
+    if (consul_must_wait(call, call->args[0], index))
+        return HTTP_WAIT;
+    version = http_cache_version(s, index);
+    if (http_cache_find(call, version) || !consul_begin(call, index, &j))
+        return HTTP_REPLIED;
+    json_open(&j, NULL, '[');
+    for (struct list *at = s != NULL ? s->ordered.next : NULL; at != NULL && at != &s->ordered; at = at->next)
+        write(call, &j, CONTAINER_OF(at, struct instance, link));
+    json_close(&j, ']');
+    http_cache_keep(call, version);
+    return HTTP_REPLIED;
+}
+
+/* ── states ── */
+
+const char *consul_status(enum check_status status)
+{
+    return status == CHECK_PASSING ? "passing" : status == CHECK_WARNING ? "warning" : "critical";
+}
+
+enum check_status consul_instance_status(const struct instance *i)
+{
+    return i->state == STATE_PASSING ? CHECK_PASSING : i->state == STATE_WARNING ? CHECK_WARNING : CHECK_CRITICAL;
+}
+
+/* ── nodes ── */
+
+/* On a node that only the catalog was told of. */
+static bool is_external(const struct instance *i)
+{
+    return i != NULL && http_meta(i->desc, META_NODE) != NULL;
+}
+
+const char *consul_node_name(const struct http_server *s, const struct instance *i)
+{
+    const char *node = i != NULL ? http_meta(i->desc, META_NODE) : NULL;
+    return node != NULL ? node : i != NULL && i->owner != NULL ? i->owner->name : s->node;
+}
+
+char *consul_node_id(const char *name, char out[CONSUL_NODE_ID_MAX])
+{
+    uint64_t a = hash_bytes(name, strlen(name), 1), b = hash_bytes(name, strlen(name), 2);
+    snprintf(out, CONSUL_NODE_ID_MAX, "%08" PRIx64 "-%04" PRIx64 "-4%03" PRIx64 "-%04" PRIx64 "-%012" PRIx64, a >> 32,
+             (a >> 16) & 0xffff, a & 0xfff, 0x8000 | (b >> 50), b & UINT64_C(0xffffffffffff));
+    return out;
+}
+
+static void tagged(struct json *j, const char *address)
+{
+    bool is_v6 = strchr(address, ':') != NULL;
+    json_open(j, "TaggedAddresses", '{');
+    json_text(j, "lan", address);
+    json_text(j, is_v6 ? "lan_ipv6" : "lan_ipv4", address);
+    json_text(j, "wan", address);
+    json_text(j, is_v6 ? "wan_ipv6" : "wan_ipv4", address);
+    json_close(j, '}');
+}
+
+void consul_node_members(struct json *j, const struct http_server *s, const struct instance *i)
+{
+    char id[CONSUL_NODE_ID_MAX], address[ADDRESS_TEXT_MAX];
+    const char *name = consul_node_name(s, i), *at = s->node_address;
+    if (name != s->node) {
+        description_address(i->desc, address);
+        address[strcspn(address, ",")] = '\0';
+        at = address;
+    }
+    consul_node_id(name, id);
+    json_text(j, "ID", id);
+    json_text(j, "Node", name);
+    json_text(j, "Address", at);
+    json_text(j, "Datacenter", CONSUL_DATACENTER);
+    if (is_external(i))
+        json_text(j, "TaggedAddresses", NULL);
+    else
+        tagged(j, at);
+}
+
+void consul_node_meta(struct json *j, const char *key, const struct instance *i)
+{
+    if (is_external(i)) {
+        json_text(j, key, NULL);
+        return;
+    }
+    json_open(j, key, '{');
+    json_text(j, "consul-network-segment", "");
+    json_close(j, '}');
+}
+
+void consul_node(struct json *j, const char *key, const struct http_server *s, const struct instance *i)
+{
+    json_open(j, key, '{');
+    consul_node_members(j, s, i);
+    consul_node_meta(j, "Meta", i);
+    json_uint(j, "CreateIndex", 1);
+    json_uint(j, "ModifyIndex", 1);
+    json_close(j, '}');
+}
+
+/* ── services ── */
+
+void consul_tags(struct json *j, const char *key, const struct instance *i)
+{
+    json_open(j, key, '[');
+    for (uint16_t k = 0; k < i->desc->n_tags; k++)
+        json_text(j, NULL, i->desc->more->tags[k]);
+    json_close(j, ']');
+}
+
+/* The first address: Consul has one. */
+char *consul_address(const struct instance *i, char out[ADDRESS_TEXT_MAX])
+{
+    return description_target(i->desc, NULL, out);
+}
+
+void consul_tagged(struct json *j, const char *key, const struct instance *i)
+{
+    static const char *const names[2][2] = {{"lan_ipv4", "wan_ipv4"}, {"lan_ipv6", "wan_ipv6"}};
+    char text[ADDRESS_TEXT_MAX];
+    char *comma = strchr(description_address(i->desc, text), ',');
+    if (comma != NULL)
+        *comma = '\0';
+    json_open(j, key, '{');
+    for (int wide = 0; wide < 2 && !i->desc->has_host; wide++) {
+        for (const char *at = text; at != NULL; at = at == text && comma != NULL ? comma + 1 : NULL) {
+            json_open(j, names[strchr(at, ':') != NULL][wide], '{');
+            json_text(j, "Address", at);
+            json_uint(j, "Port", i->desc->port);
+            json_close(j, '}');
+        }
+    }
+    json_close(j, '}');
+}
+
+void consul_meta(struct json *j, const char *key, const struct instance *i, bool is_null_if_empty)
+{
+    const struct description *d = i->desc;
+    uint16_t n = 0;
+    for (uint16_t k = 0; k < d->n_meta; k++)
+        n += !http_meta_is_ours(d->more->meta[k].key);
+    if (n == 0 && is_null_if_empty) {
+        json_text(j, key, NULL);
+        return;
+    }
+    json_open(j, key, '{');
+    for (uint16_t k = 0; k < d->n_meta; k++)
+        if (!http_meta_is_ours(d->more->meta[k].key))
+            json_text_named(j, d->more->meta[k].key, d->more->meta[k].value);
+    json_close(j, '}');
+}
+
+void consul_weights(struct json *j, const char *key, const struct instance *i)
+{
+    json_open(j, key, '{');
+    json_uint(j, "Passing", i->desc->weight);
+    json_uint(j, "Warning", 1);
+    json_close(j, '}');
+}
+
+void consul_locality(struct json *j, const struct instance *i)
+{
+    const char *region = description_regions(i->desc)->name;
+    if (region == NULL)
+        return;
+    json_open(j, "Locality", '{');
+    json_text(j, "Region", region);
+    json_close(j, '}');
+}
+
+void consul_proxy(struct json *j, const char *proxy, const char *connect)
+{
+    json_open(j, proxy, '{');
+    json_text(j, "Mode", "");
+    json_open(j, "MeshGateway", '{');
+    json_close(j, '}');
+    json_open(j, "Expose", '{');
+    json_close(j, '}');
+    json_close(j, '}');
+    json_open(j, connect, '{');
+    json_close(j, '}');
+}
+
+static void service_members(struct json *j, const struct instance *i)
+{
+    char id[HTTP_ID_MAX], address[ADDRESS_TEXT_MAX];
+    json_text(j, "ID", http_service_id(i, id));
+    json_text(j, "Service", i->service->name);
+    consul_tags(j, "Tags", i);
+    json_text(j, "Address", consul_address(i, address));
+    consul_tagged(j, "TaggedAddresses", i);
+    consul_meta(j, "Meta", i, true);
+    json_uint(j, "Port", i->desc->port);
+    consul_weights(j, "Weights", i);
+    json_bool(j, "EnableTagOverride", false);
+    consul_locality(j, i);
+    consul_proxy(j, "Proxy", "Connect");
+    json_uint(j, "CreateIndex", i->revision);
+    json_uint(j, "ModifyIndex", i->revision);
+    json_close(j, '}');
+}
+
+void consul_service(struct json *j, const char *key, const struct instance *i)
+{
+    json_open(j, key, '{');
+    service_members(j, i);
+}
+
+void consul_service_named(struct json *j, const char *id, const struct instance *i)
+{
+    json_name(j, id);
+    json_open(j, NULL, '{');
+    service_members(j, i);
+}

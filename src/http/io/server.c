@@ -1,0 +1,279 @@
+/* The library on our loop: it has an epoll of its own, whose descriptor is watched like a socket; MHD_run does what is
+ * due there.
+ *
+ * A turn: requests run as they come; what they ask of the core is answered by core_turn; httpd_flush then wakes who
+ * waits for what has changed, and lets the library send. Nobody may keep the others waiting: the requests of a turn,
+ * and the wakes, have RUN_MS; what is left over then runs in the next turn, because httpd_next_ms says that there is
+ * work.
+ *
+ * Listeners are ours (server_peer.c): so there are many, limits have answers, and one library serves Unix sockets, TCP
+ * and TLS. */
+#include "config.h" /* _GNU_SOURCE */
+
+#include "http/io/server.h"
+
+#include <inttypes.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/clock.h"
+#include "http/cache.h"
+#include "http/consul/ids.h"
+#include "http/io/server_private.h"
+
+#define RUN_MS       10    /* requests and wakes of a turn: what else is due waits for no longer */
+#define MEMORY_LIMIT 12288 /* of the library, for each connection: the head of a request must fit */
+
+bool httpd_is_over(struct httpd *h)
+{
+    if (h->is_paused)
+        return true;
+    if (h->busy_since_ms == 0) {
+        h->busy_since_ms = clock_mono_ms();
+        return false;
+    }
+    return core_is_full(h->core) || clock_mono_ms() - h->busy_since_ms >= RUN_MS;
+}
+
+/* ── the library ── */
+
+static void run(struct httpd *h)
+{
+    h->must_run = false;
+    for (int i = 0; i < N_DAEMONS; i++)
+        if (h->daemons[i].mhd != NULL)
+            (void)MHD_run(h->daemons[i].mhd);
+}
+
+/* Has it work that its epoll does not tell of? */
+static bool has_more(const struct httpd *h)
+{
+    for (int i = 0; i < N_DAEMONS; i++) {
+        MHD_UNSIGNED_LONG_LONG timeout;
+        if (h->daemons[i].mhd != NULL && MHD_get_timeout(h->daemons[i].mhd, &timeout) == MHD_YES && timeout == 0)
+            return true;
+    }
+    return false;
+}
+
+static void on_ready(struct ev_loop *loop, ev_io *io, int events)
+{
+    (void)MHD_run(CONTAINER_OF(io, struct httpd_daemon, io)->mhd);
+}
+
+static int start_daemon(struct httpd *h, int which, const struct httpd_tls *tls)
+{
+    struct httpd_daemon *d = &h->daemons[which];
+    struct MHD_OptionItem secrets[] = {
+        {MHD_OPTION_HTTPS_MEM_CERT, 0, tls != NULL ? (void *)(uintptr_t)tls->certificate : NULL},
+        {MHD_OPTION_HTTPS_MEM_KEY, 0, tls != NULL ? (void *)(uintptr_t)tls->key : NULL},
+        {tls != NULL && tls->client_ca != NULL ? MHD_OPTION_HTTPS_MEM_TRUST : MHD_OPTION_END, 0,
+         tls != NULL ? (void *)(uintptr_t)tls->client_ca : NULL},
+        {MHD_OPTION_END, 0, NULL}};
+    if (tls == NULL)
+        secrets[0].option = MHD_OPTION_END;
+    d->httpd = h;
+    d->mhd = MHD_start_daemon(
+        MHD_USE_EPOLL | MHD_ALLOW_SUSPEND_RESUME | MHD_USE_NO_LISTEN_SOCKET | (tls != NULL ? MHD_USE_TLS : 0), 0, NULL,
+        NULL, exchange_request, h, MHD_OPTION_URI_LOG_CALLBACK, exchange_new, h, MHD_OPTION_NOTIFY_COMPLETED,
+        exchange_completed, h, MHD_OPTION_NOTIFY_CONNECTION, peer_notify, h, MHD_OPTION_CONNECTION_MEMORY_LIMIT,
+        (size_t)MEMORY_LIMIT, MHD_OPTION_CONNECTION_LIMIT, 1000000U, MHD_OPTION_SIGPIPE_HANDLED_BY_APP, 1,
+        MHD_OPTION_ARRAY, secrets, MHD_OPTION_END);
+    if (d->mhd == NULL)
+        return tls != NULL ? ERR_BADARG : ERR_NOMEM;
+    ev_io_init(&d->io, on_ready, MHD_get_daemon_info(d->mhd, MHD_DAEMON_INFO_EPOLL_FD)->epoll_fd, EV_READ);
+    ev_io_start(h->loop, &d->io);
+    return 0;
+}
+
+/* ── listeners ── */
+
+int httpd_listen(struct httpd *h, int fd, bool is_tls)
+{
+    return listeners_add(&h->listeners, fd, is_tls ? DAEMON_TLS : DAEMON_PLAIN);
+}
+
+/* ── the core ── */
+
+void httpd_reply(struct httpd *h, const struct effect *reply)
+{
+    uint64_t id = reply->u.reply.request;
+    for (struct map_node *n = map_first(&h->asked, id); n != NULL; n = map_next(n)) {
+        struct exchange *x = CONTAINER_OF(n, struct exchange, node);
+        map_remove(&h->asked, n);
+        x->id = 0;
+        exchange_run(x, reply, false);
+        return;
+    }
+}
+
+void httpd_change(struct httpd *h, const struct effect *x)
+{
+    char folded[SERVICE_NAME_MAX + 1];
+    bool is_catalog = http_server_changed(&h->server, x);
+    http_waiters_changed(&h->waiters, label_fold(x->u.change.service->name, folded), is_catalog);
+}
+
+/* ── turns ── */
+
+/* Requests that found no time, then those who wait for what has changed. */
+static void work(struct httpd *h)
+{
+    struct http_waiter *w;
+    while (!list_is_empty(&h->later) && !httpd_is_over(h)) {
+        struct exchange *x = CONTAINER_OF(h->later.next, struct exchange, later);
+        list_remove(&x->later);
+        exchange_begin(x);
+    }
+    while (!httpd_is_over(h) && (w = http_waiters_next(&h->waiters, h->server.time->now_ms)) != NULL)
+        exchange_run(CONTAINER_OF(w, struct exchange, waiter), NULL, w->is_over);
+}
+
+void httpd_flush(struct httpd *h)
+{
+    h->busy_since_ms = 0;
+    peers_expire(h);
+    work(h);
+    if (h->must_run || has_more(h))
+        run(h);
+    h->busy_since_ms = 0;
+}
+
+uint64_t httpd_next_ms(const struct httpd *h)
+{
+    if ((!list_is_empty(&h->later) && !h->is_paused) || (h->is_finishing && h->deadlines.n > 0) || h->must_run ||
+        has_more(h))
+        return 0;
+    uint64_t a = h->is_paused ? UINT64_MAX : http_waiters_next_ms(&h->waiters), b = wheel_next_ms(&h->deadlines);
+    return a < b ? a : b;
+}
+
+/* ── pause and end ── */
+
+void httpd_pause(struct httpd *h, bool is_paused)
+{
+    h->is_paused = is_paused;
+    listeners_pause(&h->listeners, is_paused);
+}
+
+bool httpd_is_settled(const struct httpd *h)
+{
+    return h->asked.len == 0;
+}
+
+void httpd_finish(struct httpd *h)
+{
+    h->is_finishing = true;
+    for (struct list *at = h->exchanges.next; at != &h->exchanges; at = at->next)
+        exchange_finish(CONTAINER_OF(at, struct exchange, link));
+}
+
+/* ── life ── */
+
+int httpd_new(const struct httpd_options *o, struct httpd **out, struct err *e)
+{
+    struct httpd *h = calloc(1, sizeof(*h));
+    if (h == NULL)
+        return err_set(e, ERR_NOMEM, "%s", err_meaning(ERR_NOMEM));
+    const struct core_parts *parts = core_parts(o->core);
+    uint64_t revision = registry_revision(parts->registry);
+    h->loop = o->loop;
+    h->core = o->core;
+    h->key = o->seed;
+    h->server = (struct http_server){
+        .parts = parts,
+        .time = o->time,
+        .version = o->version,
+        .node = o->node,
+        .node_address = o->node_address,
+        .rng = {.state = o->seed},
+        .catalog_revision = revision,
+        .end_revision = revision,
+        .notices = o->notices,
+        .reader = o->reader,
+        .app = o->app,
+    };
+    listeners_init(&h->listeners, h->loop,
+                   &(struct listeners_hooks){.accepted = peer_accepted, .refused = peer_refused, .arg = h});
+    list_init(&h->exchanges);
+    list_init(&h->later);
+    httpd_configure(h, &o->limits, o->registry, o->tokens);
+    int rc = peers_init(h);
+    if (rc == 0)
+        rc = http_waiters_init(&h->waiters, o->seed, o->time->now_ms);
+    if (rc == 0)
+        rc = map_init(&h->asked);
+    if (rc == 0)
+        rc = http_ids_new(parts->registry, o->seed, &h->server.ids);
+    if (rc == 0 && (h->server.cache = http_cache_new(o->seed)) == NULL)
+        rc = ERR_NOMEM;
+    if (rc == 0)
+        rc = start_daemon(h, DAEMON_PLAIN, NULL);
+    if (rc == 0 && o->tls != NULL)
+        rc = start_daemon(h, DAEMON_TLS, o->tls);
+    h->wants_certificate = o->tls != NULL && o->tls->client_ca != NULL;
+    if (rc != 0) {
+        httpd_free(h);
+        return err_set(e, rc, "http: %s", rc == ERR_BADARG ? "certificate and key cannot be used" : err_meaning(rc));
+    }
+    *out = h;
+    return 0;
+}
+
+void httpd_free(struct httpd *h)
+{
+    if (h == NULL)
+        return;
+    listeners_fini(&h->listeners);
+    for (struct list *at = h->exchanges.next; at != &h->exchanges; at = at->next)
+        exchange_drop(CONTAINER_OF(at, struct exchange, link)); /* the library does not stop while one sleeps */
+    for (int i = 0; i < N_DAEMONS; i++) {
+        if (h->daemons[i].mhd != NULL) {
+            ev_io_stop(h->loop, &h->daemons[i].io);
+            MHD_stop_daemon(h->daemons[i].mhd);
+        }
+    }
+    http_ids_free(h->server.ids);
+    http_cache_free(h->server.cache);
+    http_waiters_fini(&h->waiters);
+    map_fini(&h->asked);
+    peers_fini(h);
+    free(h);
+}
+
+void httpd_configure(struct httpd *h, const struct httpd_limits *limits, const struct registry_options *registry,
+                     const struct http_tokens *tokens)
+{
+    h->limits = *limits;
+    h->server.options = registry;
+    h->server.tokens = tokens;
+    memcpy(h->server.names, limits->names, sizeof(h->server.names));
+    for (struct list *at = h->exchanges.next; at != &h->exchanges; at = at->next)
+        exchange_renew(CONTAINER_OF(at, struct exchange, link));
+}
+
+/* ── figures ── */
+
+void httpd_counts(const struct httpd *h, struct httpd_counts *out)
+{
+    *out = h->counts;
+    out->waiting = h->waiters.n;
+}
+
+void httpd_info(void *httpd, struct buf *out)
+{
+    struct httpd_counts n;
+    httpd_counts(httpd, &n);
+    command_info_line(out, "http_connections", "%" PRIu64, n.open);
+    command_info_line(out, "http_accepted", "%" PRIu64, n.accepted);
+    command_info_line(out, "http_refused", "%" PRIu64, n.refused);
+    command_info_line(out, "http_slow", "%" PRIu64, n.slow);
+    command_info_line(out, "http_requests", "%" PRIu64, n.requests);
+    command_info_line(out, "http_waiting", "%" PRIu64, n.waiting);
+    command_info_line(out, "http_streams", "%" PRIu64, n.streams);
+    for (unsigned i = 2; i < 6; i++) {
+        char name[] = "http_replies_Nxx";
+        name[sizeof("http_replies_") - 1] = (char)('0' + i);
+        command_info_line(out, name, "%" PRIu64, n.by_class[i]);
+    }
+}

@@ -1,0 +1,85 @@
+/* HTTP on sockets: libmicrohttpd parses and sends, on the control thread's loop; src/http says what is answered.
+ *
+ *     readable ──► request ──► http_call_run ──► core_event        httpd_reply, httpd_change (hooks of the core)
+ *                                   │                                       │
+ *                                   └──► waits, suspended ◄─────────────────┘
+ *     httpd_flush, at the end of each turn, after core_turn: what is ready is sent
+ *
+ * Nothing in here blocks. All calls on the control thread. */
+#ifndef HTTP_IO_SERVER_H
+#define HTTP_IO_SERVER_H
+
+#include <stddef.h>
+#include <stdint.h>
+
+#include <ev.h>
+
+#include "base/err.h"
+#include "core/core.h"
+#include "http/http.h"
+#include "protocol/command.h"
+
+struct httpd;
+
+struct httpd_limits {
+    uint32_t clients, clients_per_address; /* connections; one more gets 429 */
+    size_t body_max;                       /* bytes; a larger one gets 413 */
+    uint32_t idle_ms;                      /* until a whole request must have come, from the end of the one before */
+    struct http_names names[2];            /* http_server.names */
+};
+
+struct httpd_tls { /* PEM; copied by the TLS library */
+    const char *certificate, *key;
+    const char *client_ca; /* NULL: clients need no certificate */
+};
+
+struct httpd_options { /* all pointers are borrowed for the server's life, but those of `tls` */
+    struct ev_loop *loop;
+    struct core *core;
+    const struct core_time *time; /* of the turn, kept current by the owner */
+    const char *version, *node, *node_address;
+    const struct notices *notices;
+    struct answer_reader *reader; /* http_server.reader */
+    struct http_app app;
+    const struct httpd_tls *tls; /* NULL: no listener of httpd_listen may have is_tls */
+    uint64_t seed;
+    struct httpd_limits limits;
+    const struct registry_options *registry;
+    const struct http_tokens *tokens; /* NULL: none are asked for */
+};
+
+/* ERR_NOMEM, ERR_BADARG (a certificate that cannot be used). */
+int httpd_new(const struct httpd_options *o, struct httpd **out, struct err *e) MUST_CHECK;
+/* Closes all connections. Before core_free. NULL is allowed. */
+void httpd_free(struct httpd *h);
+/* Accepts on a listening, non-blocking socket, which stays the caller's, to close after httpd_free. ERR_NOMEM. */
+int httpd_listen(struct httpd *h, int fd, bool is_tls) MUST_CHECK;
+/* On reload. Open connections stay; new bounds and tokens count from the next request on. */
+void httpd_configure(struct httpd *h, const struct httpd_limits *limits, const struct registry_options *registry,
+                     const struct http_tokens *tokens);
+
+/* While it is paused nobody is accepted, and no request begins; what has come waits. */
+void httpd_pause(struct httpd *h, bool is_paused);
+bool httpd_is_settled(const struct httpd *h); /* the core owes it nothing */
+/* For good, after a pause: who waits for a change gets what there is, streams end, and connections are closed, each
+ * when its reply is sent. Requests that have not begun are not answered. */
+void httpd_finish(struct httpd *h);
+
+/* Hooks of the core. httpd_reply: for requests with REQUEST_HTTP set. httpd_change: each change, quiet ones, too. */
+void httpd_reply(struct httpd *h, const struct effect *reply);
+void httpd_change(struct httpd *h, const struct effect *change);
+/* After core_turn. */
+void httpd_flush(struct httpd *h);
+/* Lease clock: when httpd_flush has work without an event; 0: at once; UINT64_MAX: none. */
+uint64_t httpd_next_ms(const struct httpd *h);
+
+struct httpd_counts {
+    uint64_t accepted, refused, slow; /* connections; `slow`: closed because no whole request came in time */
+    uint64_t requests, by_class[6];   /* replies by the first digit of their status */
+    uint64_t open, waiting, streams;  /* now: connections, blocking queries with streams at rest, streams */
+};
+void httpd_counts(const struct httpd *h, struct httpd_counts *out);
+/* A section of INFO; `httpd` is a struct httpd. */
+void httpd_info(void *httpd, struct buf *out);
+
+#endif

@@ -1,0 +1,404 @@
+/* One request: collected, given to its handler, put to sleep while that waits, answered.
+ *
+ * The library calls exchange_request with the head, then with pieces of the body, then, with nothing more, until a
+ * response is queued. An exchange that has to wait is suspended there; who wakes it (a reply of the core, a change, the
+ * end of a wait) runs the handler first, and resumes it only when there is something to send.
+ *
+ * What can go wrong: a body that is too large (413; at once if its length says so), many large ones at the same time,
+ * or many large replies that nobody reads (503), no memory (the connection is closed, or the request gets 500), a peer
+ * that goes while it waits (its wait ends, and nobody reads the reply). */
+#include "config.h" /* _GNU_SOURCE */
+
+#include <stdlib.h>
+#include <string.h>
+#include <strings.h>
+
+#include "base/clock.h"
+#include "http/io/server_private.h"
+
+#define STREAM_BLOCK  2048                /* of the library, for each stream */
+#define STREAM_BUDGET 16384               /* bytes that a stream writes at once */
+#define BODY_SMALL    16384               /* bytes of a request that are always taken: any registration */
+#define BODIES_MAX    (32 * 1024 * 1024)  /* of all requests in work; beyond it only small ones are taken */
+#define REPLY_SMALL   65536               /* bytes of a reply that is always sent */
+#define SLEEP_MAX_S   3600U               /* of the library; any time that is not 0, which begins when it wakes */
+#define REPLIES_MAX   (128 * 1024 * 1024) /* of all that are not read yet; beyond it only small ones are sent */
+
+/* ── waking ── */
+
+static void wake(struct exchange *x)
+{
+    if (x->is_asleep) {
+        x->is_asleep = false;
+        x->httpd->must_run = true;
+        MHD_resume_connection(x->connection);
+    }
+}
+
+static void finish(struct exchange *x)
+{
+    x->is_done = true;
+    wake(x);
+}
+
+/* The core may answer within the call, when memory is short. */
+static void ask(struct exchange *x)
+{
+    struct httpd *h = x->httpd;
+    struct event ev = x->call.event;
+    x->id = ++h->last_id | REQUEST_HTTP;
+    ev.request = x->id;
+    map_insert(&h->asked, &x->node, x->id);
+    core_event(h->core, &ev, h->server.time);
+    http_event_release(&ev);
+}
+
+static void wait_for(struct exchange *x, const struct http_wait *wait)
+{
+    if (http_waiters_add(&x->httpd->waiters, &x->waiter, wait) != 0) {
+        (void)http_fail(&x->call, 500, "out of memory");
+        finish(x);
+    }
+}
+
+void exchange_run(struct exchange *x, const struct effect *answer, bool is_over)
+{
+    if (x->call.stream != NULL) { /* its reader looks for itself */
+        x->call.is_over = is_over;
+        wake(x);
+        return;
+    }
+    switch (http_call_run(&x->call, answer, is_over)) {
+    case HTTP_REPLIED:
+    case HTTP_STREAM:
+        finish(x);
+        break;
+    case HTTP_EVENT:
+        ask(x);
+        break;
+    case HTTP_WAIT:
+        if (x->peer->is_hung_up && !is_over)
+            exchange_run(x, NULL, true);
+        else /* also who waits for the next turn, whoever has gone: what is asked for is made between turns */
+            wait_for(x, &x->call.wait);
+        break;
+    }
+}
+
+/* ── sending ── */
+
+/* Sleeps until there is more to send: a change, or only the next turn. */
+static ssize_t rest(struct exchange *x, enum http_pump pumped)
+{
+    const struct http_wait next_turn = {.topic = TOPIC_ALL, .until_ms = x->httpd->server.time->now_ms};
+    buf_fini(&x->body); /* thousands may rest */
+    if (http_waiters_add(&x->httpd->waiters, &x->waiter,
+                         pumped == HTTP_PUMP_MORE ? &next_turn : &x->call.stream->wait) != 0)
+        return MHD_CONTENT_READER_END_WITH_ERROR;
+    x->is_asleep = true;
+    MHD_suspend_connection(x->connection);
+    return 0;
+}
+
+/* The library asks for more of a stream. */
+static ssize_t read_stream(void *arg, uint64_t pos, char *out, size_t max)
+{
+    struct exchange *x = arg;
+    if (x->body.len == 0 && !x->is_stream_over) {
+        struct http_stream *s = x->call.stream;
+        bool is_over = x->call.is_over;
+        x->call.is_over = false;
+        enum http_pump pumped = s->pump(s, &x->httpd->server, is_over, &x->body, STREAM_BUDGET);
+        x->is_stream_over = pumped == HTTP_PUMP_END;
+        if (x->body.failed)
+            return MHD_CONTENT_READER_END_WITH_ERROR;
+        if (x->body.len == 0 && !x->is_stream_over)
+            return rest(x, pumped);
+    }
+    if (x->body.len == 0)
+        return MHD_CONTENT_READER_END_OF_STREAM;
+    size_t n = x->body.len < max ? x->body.len : max;
+    memcpy(out, x->body.data, n);
+    buf_consume(&x->body, n);
+    return (ssize_t)n;
+}
+
+static void free_sent(void *response)
+{
+    MHD_destroy_response(response);
+}
+
+/* The bytes stay the reply's, which lives until exchange_completed. */
+static struct MHD_Response *make_response(struct exchange *x)
+{
+    struct http_reply *r = x->call.reply;
+    void *bytes = r->fixed != NULL ? (void *)(uintptr_t)r->fixed : r->body.data;
+    size_t len = r->fixed != NULL ? r->fixed_len : r->body.len;
+    struct MHD_Response *out =
+        x->call.stream != NULL ? MHD_create_response_from_callback(MHD_SIZE_UNKNOWN, STREAM_BLOCK, read_stream, x, NULL)
+                               : MHD_create_response_from_buffer(len, bytes, MHD_RESPMEM_PERSISTENT);
+    if (out == NULL)
+        return NULL;
+    bool is_ok = r->type == NULL || MHD_add_response_header(out, "Content-Type", r->type) == MHD_YES;
+    for (size_t i = 0; is_ok && i < r->n_headers; i++)
+        is_ok = MHD_add_response_header(out, r->headers[i].name, r->headers[i].value) == MHD_YES;
+    if (!is_ok) {
+        MHD_destroy_response(out);
+        return NULL;
+    }
+    r->sent = out;
+    r->free_sent = free_sent;
+    r->held = &x->httpd->replies;
+    *r->held += r->body.len;
+    return out;
+}
+
+static enum MHD_Result send_reply(struct exchange *x)
+{
+    struct http_reply *r = x->call.reply;
+    if (x->has_slept)
+        (void)MHD_set_connection_option(x->connection, MHD_CONNECTION_OPTION_TIMEOUT, 0U);
+    if (r != NULL && r->sent == NULL && r->body.len > REPLY_SMALL && x->httpd->replies > REPLIES_MAX) {
+        (void)http_fail(&x->call, 503, "too many large replies are not read yet");
+        r = x->call.reply;
+    }
+    if (r == NULL || r->body.failed)
+        return MHD_NO; /* no memory: the connection is closed */
+    struct MHD_Response *response = r->sent != NULL ? r->sent : make_response(x);
+    if (response == NULL)
+        return MHD_NO;
+    x->httpd->counts.by_class[r->status / 100 % 6]++;
+    if (x->call.stream != NULL) {
+        x->is_streaming = true;
+        x->httpd->counts.streams++;
+        buf_reset(&x->body); /* from now on what is to be sent */
+    }
+    return MHD_queue_response(x->connection, r->status, response);
+}
+
+/* ── receiving ── */
+
+void *exchange_new(void *httpd, const char *target, struct MHD_Connection *connection)
+{
+    const union MHD_ConnectionInfo *info = MHD_get_connection_info(connection, MHD_CONNECTION_INFO_SOCKET_CONTEXT);
+    struct exchange *x = info->socket_context != NULL ? calloc(1, sizeof(*x)) : NULL;
+    if (x == NULL)
+        return NULL;
+    x->httpd = httpd;
+    x->connection = connection;
+    x->peer = info->socket_context;
+    x->peer->exchange = x;
+    x->target = strdup(target);
+    http_waiter_init(&x->waiter);
+    list_init(&x->later);
+    list_init(&x->link);
+    list_push(&x->httpd->exchanges, &x->link);
+    buf_init(&x->body, 0);
+    return x;
+}
+
+static const char *header(struct exchange *x, const char *name)
+{
+    return MHD_lookup_connection_value(x->connection, MHD_HEADER_KIND, name);
+}
+
+static enum http_method method_of(const char *name)
+{
+    static const struct {
+        const char *name;
+        enum http_method method;
+    } methods[] = {{"GET", HTTP_GET},   {"HEAD", HTTP_GET},      {"PUT", HTTP_PUT},
+                   {"POST", HTTP_POST}, {"DELETE", HTTP_DELETE}, {"OPTIONS", HTTP_OPTIONS}};
+    for (size_t i = 0; i < sizeof(methods) / sizeof(methods[0]); i++)
+        if (strcmp(methods[i].name, name) == 0)
+            return methods[i].method;
+    return HTTP_OTHER;
+}
+
+struct said { /* how often, in the head */
+    unsigned length, host;
+};
+
+static enum MHD_Result count_said(void *arg, enum MHD_ValueKind kind, const char *name, const char *value)
+{
+    struct said *n = arg;
+    n->length += strcasecmp(name, "Content-Length") == 0 || strcasecmp(name, "Transfer-Encoding") == 0;
+    n->host += strcasecmp(name, "Host") == 0;
+    return MHD_YES;
+}
+
+static void read_head(struct exchange *x, const char *method)
+{
+    const char *bearer = header(x, "Authorization"), *length = header(x, "Content-Length");
+    const char *site = header(x, "Sec-Fetch-Site"), *agent = header(x, "User-Agent");
+    struct http_request *r = &x->request;
+    r->method = method_of(method);
+    r->method_name = method;
+    r->token = header(x, "X-Consul-Token");
+    if (r->token == NULL && bearer != NULL && strncasecmp(bearer, "Bearer ", 7) == 0)
+        r->token = bearer + 7;
+    r->is_cross_site = site != NULL && (strcmp(site, "cross-site") == 0 || strcmp(site, "same-site") == 0);
+    r->is_browser = agent != NULL && strncmp(agent, "Mozilla/", 8) == 0;
+    r->origin = header(x, "Origin");
+    r->host = peer_is_private(x->connection) ? NULL : header(x, "Host");
+    r->peer = x->peer->address[0] != '\0' ? x->peer->address : NULL;
+    r->last_event_id = header(x, "Last-Event-ID");
+    r->if_none_match = header(x, "If-None-Match");
+    struct said n = {.length = 0};
+    (void)MHD_get_connection_values(x->connection, MHD_HEADER_KIND, count_said, &n);
+    x->is_ambiguous = n.length > 1 || n.host > 1;
+    x->is_too_large = length != NULL && strtoull(length, NULL, 10) > x->httpd->limits.body_max;
+}
+
+static void take_body(struct exchange *x, const char *data, size_t len)
+{
+    struct httpd *h = x->httpd;
+    x->is_too_large |= x->body.len + len > h->limits.body_max;
+    x->is_one_too_many |= x->body.len + len > BODY_SMALL && h->bodies + len > BODIES_MAX;
+    if (x->is_too_large || x->is_one_too_many)
+        return;
+    buf_append(&x->body, data, len);
+    x->held += len;
+    h->bodies += len;
+}
+
+void exchange_begin(struct exchange *x)
+{
+    struct http_call *call = &x->call;
+    x->request.body = buf_cstr(&x->body);
+    x->request.body_len = x->body.len;
+    int rc = http_target_parse(x->target, &x->request.target);
+    *call = (struct http_call){.server = &x->httpd->server, .request = &x->request};
+    if (rc != 0)
+        (void)http_fail(call, 400, rc == ERR_LIMIT ? "too many parameters" : "this is no path, or has a bad %%");
+    else if (x->body.failed)
+        (void)http_fail(call, 500, "%s", err_meaning(ERR_NOMEM));
+    else if (!peer_is_known(x->peer, x->connection))
+        (void)http_fail(call, 403, "a certificate is needed that [http] tls_client_ca has signed");
+    else if (http_call_begin(call, &x->httpd->server, &x->request)) {
+        exchange_run(x, NULL, false);
+        return;
+    }
+    finish(x);
+}
+
+/* By its head and its size alone. A length or a host that is said twice is refused because a proxy between may go by
+ * the other one, and then sees other requests than we do (RFC 9112, 3.2 and 6.3). */
+static bool is_refused(struct exchange *x)
+{
+    if (x->is_ambiguous)
+        (void)http_fail(&x->call, 400, "the length or the host is said twice");
+    else if (x->is_too_large)
+        (void)http_fail(&x->call, 413, "the body has more than %zu bytes", x->httpd->limits.body_max);
+    else if (x->is_one_too_many)
+        (void)http_fail(&x->call, 503, "too many large bodies at the same time");
+    return x->is_ambiguous || x->is_too_large || x->is_one_too_many;
+}
+
+/* When it wakes the library reads first, and closes the connection if the peer sends nothing more, though it still
+ * reads. Only of those with a time limit of their own it asks for the reply before, so it has one until then. */
+static void sleep_until_done(struct exchange *x)
+{
+    x->is_asleep = x->has_slept = true;
+    MHD_suspend_connection(x->connection);
+    (void)MHD_set_connection_option(x->connection, MHD_CONNECTION_OPTION_TIMEOUT, SLEEP_MAX_S);
+}
+
+enum MHD_Result exchange_request(void *httpd, struct MHD_Connection *connection, const char *url, const char *method,
+                                 const char *version, const char *data, size_t *len, void **exchange)
+{
+    struct exchange *x = *exchange;
+    struct httpd *h = httpd;
+    if (x == NULL || x->target == NULL)
+        return MHD_NO;
+    if (x->request.method_name == NULL) {
+        read_head(x, method);
+        if (!x->is_too_large && !x->is_ambiguous)
+            return MHD_YES;
+    }
+    if (*len > 0) {
+        take_body(x, data, *len);
+        *len = 0;
+        return MHD_YES;
+    }
+    if (!x->has_begun) {
+        x->has_begun = true;
+        h->counts.requests++;
+        wheel_disarm(&h->deadlines, &x->peer->deadline);
+        if (is_refused(x))
+            x->is_done = true;
+        else if (httpd_is_over(h))
+            list_push(&h->later, &x->later);
+        else
+            exchange_begin(x);
+    }
+    if (x->is_done)
+        return send_reply(x);
+    sleep_until_done(x);
+    return MHD_YES;
+}
+
+/* It waits for nothing any more. */
+static void forget(struct exchange *x)
+{
+    http_waiters_remove(&x->httpd->waiters, &x->waiter);
+    list_remove(&x->later);
+    if (x->id != 0)
+        map_remove(&x->httpd->asked, &x->node);
+    x->id = 0;
+}
+
+void exchange_renew(struct exchange *x)
+{
+    bool is_sent = x->is_done && x->call.stream == NULL; /* or about to be */
+    if (is_sent || x->call.route == NULL || http_call_renew(&x->call))
+        return;
+    if (x->id != 0)
+        return; /* what the core has begun is done, and its reply says so; further steps ask for the right again */
+    x->is_stream_over = true;
+    forget(x);
+    finish(x);
+}
+
+void exchange_drop(struct exchange *x)
+{
+    forget(x);
+    http_reply_unref(x->is_done ? NULL : x->call.reply);
+    x->call.reply = x->is_done ? x->call.reply : NULL;
+    x->is_stream_over = true;
+    finish(x);
+}
+
+void exchange_finish(struct exchange *x)
+{
+    if (!list_is_empty(&x->later)) {
+        exchange_drop(x);
+    } else if (x->call.stream != NULL) {
+        x->is_stream_over = true;
+        http_waiters_remove(&x->httpd->waiters, &x->waiter);
+        wake(x);
+    } else if (!list_is_empty(&x->waiter.link)) {
+        http_waiters_remove(&x->httpd->waiters, &x->waiter);
+        exchange_run(x, NULL, true);
+    }
+}
+
+void exchange_completed(void *httpd, struct MHD_Connection *connection, void **exchange,
+                        enum MHD_RequestTerminationCode why)
+{
+    struct exchange *x = *exchange;
+    struct httpd *h = httpd;
+    if (x == NULL)
+        return;
+    forget(x);
+    list_remove(&x->link);
+    h->counts.streams -= x->is_streaming;
+    h->bodies -= x->held;
+    x->peer->exchange = NULL;
+    peer_await(x->peer);
+    http_call_fini(&x->call);
+    buf_fini(&x->body);
+    free(x->target);
+    free(x);
+    *exchange = NULL;
+}

@@ -1,0 +1,231 @@
+/* Connections: who may have one, and what ends one that the library would keep.
+ *
+ * The library notices neither a peer that sends a byte now and then for ever, nor one that has gone while its request
+ * waits. So each connection has a deadline for its next whole request, and all are in an epoll of their own that tells
+ * of nothing but their end. To end one its socket is shut down; the library then closes it as it does any other.
+ *
+ * What can go wrong: too many connections, in all or from one address (429, and closed), no more descriptors (the spare
+ * one is given up to say so), no memory (closed). */
+#include "config.h" /* _GNU_SOURCE */
+
+#include <netinet/in.h>
+#include <netinet/tcp.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/epoll.h>
+#include <sys/socket.h>
+#include <unistd.h>
+
+#include "base/hash.h"
+#include "http/io/server_private.h"
+#include "net/sockopt.h"
+
+#define HANGUPS_PER_TURN 256
+#define HUNG_UP_MS       1000  /* what a peer sent before it hung up has been read by then */
+#define UNSENT_MAX_MS    60000 /* a peer that takes nothing for so long is gone */
+
+#define REFUSAL(status, text, len)                                                                                     \
+    "HTTP/1.1 " status "\r\nContent-Type: text/plain; charset=utf-8\r\nConnection: close\r\nContent-Length: " len      \
+    "\r\n\r\n" text
+
+static const char too_many[] = REFUSAL("429 Too Many Requests", "too many connections\n", "21");
+static const char no_descriptor[] = REFUSAL("503 Service Unavailable", "no more file descriptors\n", "25");
+
+/* ── addresses ── */
+
+/* False: a Unix socket has none. */
+static bool address_of(const struct sockaddr_storage *from, uint8_t out[16])
+{
+    memset(out, 0, 16);
+    if (from->ss_family == AF_INET)
+        memcpy(out, &((const struct sockaddr_in *)from)->sin_addr, 4);
+    else if (from->ss_family == AF_INET6)
+        memcpy(out, &((const struct sockaddr_in6 *)from)->sin6_addr, 16);
+    return from->ss_family == AF_INET || from->ss_family == AF_INET6;
+}
+
+/* Both ends have the same address: this machine. */
+static bool is_here(int fd, const struct sockaddr_storage *from, const uint8_t address[16])
+{
+    struct sockaddr_storage own = {.ss_family = AF_UNIX};
+    socklen_t len = sizeof(own);
+    uint8_t here[16];
+    return getsockname(fd, (struct sockaddr *)&own, &len) != 0 || !address_of(&own, here) ||
+           memcmp(here, address, 16) == 0 || (from->ss_family == AF_INET && address[0] == 127);
+}
+
+static struct httpd_source *source_find(struct httpd *h, const uint8_t address[16], uint64_t hash)
+{
+    for (struct map_node *n = map_first(&h->sources, hash); n != NULL; n = map_next(n)) {
+        struct httpd_source *s = CONTAINER_OF(n, struct httpd_source, node);
+        if (memcmp(s->address, address, 16) == 0)
+            return s;
+    }
+    return NULL;
+}
+
+/* Counts one more; NULL: no memory, it is not counted. */
+static struct httpd_source *source_enter(struct httpd *h, const uint8_t address[16])
+{
+    uint64_t hash = hash_bytes(address, 16, h->key);
+    struct httpd_source *s = source_find(h, address, hash);
+    if (s == NULL && (s = calloc(1, sizeof(*s))) != NULL) {
+        memcpy(s->address, address, 16);
+        map_insert(&h->sources, &s->node, hash);
+    }
+    if (s != NULL)
+        s->n++;
+    return s;
+}
+
+static void source_leave(struct httpd *h, struct httpd_source *s)
+{
+    if (s != NULL && --s->n == 0) {
+        map_remove(&h->sources, &s->node);
+        free(s);
+    }
+}
+
+/* ── accepting ── */
+
+static void refuse(struct httpd *h, int fd, bool is_tls, const char *why)
+{
+    char early[2048];
+    /* Bytes that came with the connection are taken first: closing over them would reset it before it is read. */
+    (void)!recv(fd, early, sizeof(early), MSG_DONTWAIT);
+    if (!is_tls)
+        (void)!send(fd, why, strlen(why), MSG_NOSIGNAL | MSG_DONTWAIT);
+    close(fd);
+    h->counts.refused++;
+}
+
+void peer_refused(void *httpd, int fd, int daemon)
+{
+    refuse(httpd, fd, daemon == DAEMON_TLS, no_descriptor);
+}
+
+static bool is_full(struct httpd *h, const struct sockaddr_storage *from)
+{
+    uint8_t address[16];
+    if (h->counts.open >= h->limits.clients)
+        return true;
+    const struct httpd_source *s =
+        address_of(from, address) ? source_find(h, address, hash_bytes(address, 16, h->key)) : NULL;
+    return s != NULL && s->n >= h->limits.clients_per_address;
+}
+
+void peer_accepted(void *httpd, int fd, const struct sockaddr_storage *from, socklen_t len, int daemon)
+{
+    struct httpd *h = httpd;
+    const unsigned unsent = UNSENT_MAX_MS;
+    tune_connection(fd);
+    /* likewise harmless on a Unix socket */
+    (void)setsockopt(fd, IPPROTO_TCP, TCP_USER_TIMEOUT, &unsent, sizeof(unsent));
+    h->must_run = true;
+    if (is_full(h, from))
+        refuse(h, fd, daemon == DAEMON_TLS, too_many);
+    else
+        /* closes it if it fails */
+        (void)MHD_add_connection(h->daemons[daemon].mhd, fd, (const struct sockaddr *)from, len);
+}
+
+/* ── life ── */
+
+void peer_await(struct peer *p)
+{
+    struct httpd *h = p->httpd;
+    wheel_arm(&h->deadlines, &p->deadline, h->server.time->now_ms + (p->is_hung_up ? HUNG_UP_MS : h->limits.idle_ms));
+}
+
+static void start(struct httpd *h, struct MHD_Connection *connection, void **peer)
+{
+    int fd = MHD_get_connection_info(connection, MHD_CONNECTION_INFO_CONNECTION_FD)->connect_fd;
+    struct sockaddr_storage from = {.ss_family = AF_UNIX};
+    socklen_t len = sizeof(from);
+    uint8_t address[16];
+    struct peer *p = calloc(1, sizeof(*p));
+    if (p == NULL) {
+        (void)shutdown(fd, SHUT_RDWR);
+        return;
+    }
+    *p = (struct peer){.httpd = h, .fd = fd};
+    wheel_entry_init(&p->deadline);
+    peer_await(p);
+    if (getpeername(fd, (struct sockaddr *)&from, &len) == 0 && address_of(&from, address)) {
+        p->source = source_enter(h, address);
+        if (!is_here(fd, &from, address))
+            inet_ntop(from.ss_family, address, p->address, sizeof(p->address));
+    }
+    struct epoll_event ev = {.events = EPOLLRDHUP | EPOLLET, .data.ptr = p};
+    (void)epoll_ctl(h->hangups, EPOLL_CTL_ADD, fd, &ev); /* without it its end is noticed when something is sent */
+    h->counts.accepted++;
+    h->counts.open++;
+    *peer = p;
+}
+
+void peer_notify(void *httpd, struct MHD_Connection *connection, void **peer, enum MHD_ConnectionNotificationCode what)
+{
+    struct httpd *h = httpd;
+    struct peer *p = *peer;
+    if (what == MHD_CONNECTION_NOTIFY_STARTED) {
+        start(h, connection, peer);
+    } else if (p != NULL) {
+        wheel_disarm(&h->deadlines, &p->deadline);
+        source_leave(h, p->source);
+        (void)epoll_ctl(h->hangups, EPOLL_CTL_DEL, p->fd, NULL);
+        h->counts.open--;
+        free(p);
+        *peer = NULL;
+    }
+}
+
+void peers_expire(struct httpd *h)
+{
+    uint64_t until_ms = h->server.time->now_ms + (h->is_finishing ? h->limits.idle_ms + HUNG_UP_MS : 0); /* all */
+    struct wheel_entry *e;
+    while ((e = wheel_pop(&h->deadlines, until_ms)) != NULL) {
+        struct peer *p = CONTAINER_OF(e, struct peer, deadline);
+        h->counts.slow += p->exchange != NULL && !p->is_hung_up; /* the others are only idle, or gone */
+        (void)shutdown(p->fd, SHUT_RDWR);
+        h->must_run = true;
+    }
+}
+
+/* Who waits for a change gets what there is: it may have closed one direction only. Of whom half a request is there the
+ * library may have heard all at once, the end with the data, and look no more. */
+static void on_hangup(struct ev_loop *loop, ev_io *io, int events)
+{
+    struct httpd *h = CONTAINER_OF(io, struct httpd, on_hangup);
+    struct epoll_event gone[HANGUPS_PER_TURN];
+    int n = epoll_wait(h->hangups, gone, HANGUPS_PER_TURN, 0);
+    for (int i = 0; i < n; i++) {
+        struct peer *p = gone[i].data.ptr;
+        p->is_hung_up = true;
+        if (p->exchange == NULL || !p->exchange->has_begun)
+            peer_await(p);
+        if (p->exchange != NULL && !list_is_empty(&p->exchange->waiter.link)) {
+            http_waiters_remove(&h->waiters, &p->exchange->waiter);
+            exchange_run(p->exchange, NULL, true);
+        }
+    }
+}
+
+int peers_init(struct httpd *h)
+{
+    wheel_init(&h->deadlines, h->server.time->now_ms);
+    h->hangups = epoll_create1(EPOLL_CLOEXEC);
+    if (h->hangups < 0 || map_init(&h->sources) != 0)
+        return ERR_NOMEM;
+    ev_io_init(&h->on_hangup, on_hangup, h->hangups, EV_READ);
+    ev_io_start(h->loop, &h->on_hangup);
+    return 0;
+}
+
+void peers_fini(struct httpd *h)
+{
+    if (h->hangups >= 0) {
+        ev_io_stop(h->loop, &h->on_hangup);
+        close(h->hangups);
+    }
+    map_fini(&h->sources);
+}

@@ -1,0 +1,15 @@
+noinst_LIBRARIES += libnameserver.a
+libnameserver_a_SOURCES = \
+	src/nameserver/counters.h \
+	src/nameserver/deferred.c \
+	src/nameserver/deferred.h \
+	src/nameserver/rrl.c \
+	src/nameserver/rrl.h \
+	src/nameserver/tcp.c \
+	src/nameserver/tcp.h \
+	src/nameserver/tcp_conn.c \
+	src/nameserver/tcp_private.h \
+	src/nameserver/udp.c \
+	src/nameserver/udp.h \
+	src/nameserver/worker.c \
+	src/nameserver/worker.h

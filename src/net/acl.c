@@ -1,0 +1,69 @@
+/* Access by client address: short lists of masks walked in order. It is asked for each datagram, so a network is two
+ * operations and no call. */
+#include "net/acl.h"
+
+#include <netinet/in.h>
+#include <string.h>
+
+void acl_init(struct acl *a)
+{
+    memset(a, 0, sizeof(*a));
+}
+
+bool acl_add(struct acl *a, const struct config_network *network)
+{
+    struct acl_network *list = network->is_v6 ? a->v6 : a->v4, new = {.mask = {0}};
+    size_t *n = network->is_v6 ? &a->n_v6 : &a->n_v4;
+    uint8_t mask[16] = {0};
+    for (unsigned bit = 0; bit < network->prefix_len; bit++)
+        mask[bit / 8] |= (uint8_t)(0x80 >> bit % 8);
+    memcpy(new.mask, mask, sizeof(mask));
+    memcpy(new.address, network->address, network->is_v6 ? 16 : 4);
+    for (size_t i = 0; i < *n; i++)
+        if (memcmp(&list[i], &new, sizeof(new)) == 0)
+            return true;
+    if (*n == ACL_MAX)
+        return false;
+    list[(*n)++] = new;
+    return true;
+}
+
+static bool has(const struct acl_network *list, size_t n, const uint64_t address[2])
+{
+    for (size_t i = 0; i < n; i++)
+        if ((((address[0] & list[i].mask[0]) ^ list[i].address[0]) |
+             ((address[1] & list[i].mask[1]) ^ list[i].address[1])) == 0)
+            return true;
+    return false;
+}
+
+struct cookie_client acl_client(const struct sockaddr_storage *peer, const struct cookies *cookies)
+{
+    if (peer->ss_family != AF_INET6)
+        return (struct cookie_client){cookies, (const uint8_t *)&((const struct sockaddr_in *)peer)->sin_addr, 4};
+    const struct in6_addr *v6 = &((const struct sockaddr_in6 *)peer)->sin6_addr;
+    if (IN6_IS_ADDR_V4MAPPED(v6)) /* an IPv4 client on a socket for both, RFC 4291 section 2.5.5.2 */
+        return (struct cookie_client){cookies, &v6->s6_addr[12], 4};
+    return (struct cookie_client){cookies, v6->s6_addr, 16};
+}
+
+bool acl_permits(const struct acl *a, const struct sockaddr_storage *peer)
+{
+    uint64_t address[2] = {0};
+    if (a->is_for_all)
+        return true;
+    struct cookie_client client = acl_client(peer, NULL);
+    if (client.len == 4) {
+        memcpy(address, client.address, 4);
+        return has(a->v4, a->n_v4, address);
+    }
+    memcpy(address, client.address, 16);
+    return has(a->v6, a->n_v6, address);
+}
+
+enum answer_outside acl_for_outside(const struct acl_outside *o, const struct sockaddr_storage *peer)
+{
+    if (!o->is_forwarding)
+        return OUTSIDE_IS_REFUSED;
+    return acl_permits(&o->allow, peer) ? OUTSIDE_IS_FORWARDED : OUTSIDE_IS_PROHIBITED;
+}

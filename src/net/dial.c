@@ -1,0 +1,297 @@
+/* Connecting without blocking.
+ *
+ * The happy path: an address is taken as it is, and a non-blocking connect waits on the loop. A name goes to
+ * getaddrinfo, because only that resolves as everything else on the host does (hosts file, search domains, NSS); it
+ * blocks, so it has a thread of its own, which ends with it. The thread tells that it is done by closing its end of a
+ * pipe.
+ *
+ * What can go wrong: an address that does not answer has its share of the time, then comes the next. A resolver that
+ * hangs is not waited for: thread and loop share the lookup, and who is done with it last frees it. So at most as many
+ * threads hang as were started within the resolver's own patience, some 10 s; callers pause between attempts, or count
+ * them (health/io/lookups.h). */
+#include "config.h" /* _GNU_SOURCE */
+#include "net/dial.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <netdb.h>
+#include <netinet/tcp.h>
+#include <pthread.h>
+#include <signal.h>
+#include <stdatomic.h>
+#include <stdbool.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/socket.h>
+#include <unistd.h>
+
+struct lookup {          /* shared by loop and thread */
+    atomic_bool is_left; /* one of the two is done with it: the other frees it */
+    int done_fd;         /* the thread's end of the pipe */
+    int code;            /* of getaddrinfo */
+    struct addrinfo *found;
+    char port[8], host[];
+};
+
+struct dial {
+    struct ev_loop *loop;
+    dial_done_fn *done;
+    void *arg;
+    struct lookup *lookup; /* NULL: known */
+    struct addrinfo *found, *next;
+    ev_io io;       /* the pipe of the lookup, then the socket */
+    ev_timer timer; /* of the lookup, then of an address */
+    ev_tstamp end;  /* of all of it */
+    int code;       /* of the last address */
+    char why[ERR_TEXT_MAX];
+};
+
+const char *dial_reason(int os_errno)
+{
+    switch (os_errno) { /* those that people meet, as the system words them but for the capital */
+    case ECONNREFUSED:
+        return "connection refused";
+    case ETIMEDOUT:
+        return "no answer in time";
+    case ECONNRESET:
+        return "connection reset by peer";
+    case EHOSTUNREACH:
+        return "no route to host";
+    case ENETUNREACH:
+        return "network is unreachable";
+    case EMFILE:
+        return "too many open files";
+    }
+    const char *text = strerrordesc_np(os_errno);
+    return text != NULL ? text : "unknown error";
+}
+
+/* ── names ── */
+
+static void lookup_leave(struct lookup *l)
+{
+    if (!atomic_exchange(&l->is_left, true))
+        return;
+    if (l->found != NULL)
+        freeaddrinfo(l->found);
+    free(l);
+}
+
+static int resolve(struct lookup *l, int flags)
+{
+    const struct addrinfo hints = {.ai_socktype = SOCK_STREAM, .ai_flags = AI_NUMERICSERV | flags};
+    return getaddrinfo(l->host, l->port, &hints, &l->found);
+}
+
+static void *lookup_run(void *arg)
+{
+    struct lookup *l = arg;
+    int done_fd = l->done_fd;
+    l->code = resolve(l, 0);
+    lookup_leave(l);
+    close(done_fd);
+    return NULL;
+}
+
+/* The thread takes no signals: they are for the loops. */
+static int lookup_start(struct lookup *l)
+{
+    sigset_t all, before;
+    pthread_attr_t attr;
+    pthread_t thread;
+    if (pthread_attr_init(&attr) != 0)
+        return ERR_NOMEM;
+    pthread_attr_setdetachstate(&attr, PTHREAD_CREATE_DETACHED);
+    sigfillset(&all);
+    sigdelset(&all, SIGSYS); /* sys/sandbox.c */
+    pthread_sigmask(SIG_SETMASK, &all, &before);
+    int rc = pthread_create(&thread, &attr, lookup_run, l);
+    pthread_sigmask(SIG_SETMASK, &before, NULL);
+    pthread_attr_destroy(&attr);
+    return rc == 0 ? 0 : ERR_IO;
+}
+
+/* ── addresses ── */
+
+static void stop(struct dial *d)
+{
+    ev_timer_stop(d->loop, &d->timer);
+    ev_io_stop(d->loop, &d->io);
+    if (d->io.fd >= 0)
+        close(d->io.fd);
+    d->io.fd = -1;
+}
+
+static void fail_with(struct dial *d, int os_errno)
+{
+    bool is_ours = os_errno == EMFILE || os_errno == ENFILE || os_errno == ENOMEM || os_errno == ENOBUFS ||
+                   os_errno == EADDRNOTAVAIL; /* no free port */
+    d->code = is_ours ? ERR_LIMIT : ERR_UNAVAILABLE;
+    snprintf(d->why, sizeof(d->why), "%s", dial_reason(os_errno));
+}
+
+static void finish(struct dial *d, int fd)
+{
+    dial_done_fn *done = d->done;
+    void *arg = d->arg;
+    char why[ERR_TEXT_MAX];
+    memcpy(why, d->why, sizeof(why));
+    dial_cancel(d);
+    done(arg, fd, fd < 0 ? why : "");
+}
+
+static void wait_for(struct dial *d, int events, double s)
+{
+    ev_io_set(&d->io, d->io.fd, events);
+    ev_io_start(d->loop, &d->io);
+    ev_timer_set(&d->timer, s > 0 ? s : 0., 0.);
+    ev_timer_start(d->loop, &d->timer);
+}
+
+/* Begins with the next address that can be tried at all. Each has an equal share of the time that is left. */
+static bool try_next(struct dial *d)
+{
+    for (; d->next != NULL; d->next = d->next->ai_next) {
+        const struct addrinfo *a = d->next;
+        int fd = socket(a->ai_family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
+        if (fd >= 0 && (connect(fd, a->ai_addr, a->ai_addrlen) == 0 || errno == EINPROGRESS)) {
+            unsigned left = 0;
+            for (; a != NULL; a = a->ai_next)
+                left++;
+            d->next = d->next->ai_next;
+            d->io.fd = fd;
+            wait_for(d, EV_WRITE, (d->end - ev_now(d->loop)) / left);
+            return true;
+        }
+        fail_with(d, errno);
+        if (fd >= 0)
+            close(fd);
+    }
+    return false;
+}
+
+static void on_timer(struct ev_loop *loop, ev_timer *timer, int events)
+{
+    struct dial *d = timer->data;
+    bool is_looking = d->lookup != NULL;
+    stop(d);
+    snprintf(d->why, sizeof(d->why), "%s", is_looking ? "its name cannot be resolved in time" : dial_reason(ETIMEDOUT));
+    if (is_looking || !try_next(d))
+        finish(d, d->code);
+}
+
+static void on_connected(struct dial *d)
+{
+    int fd = d->io.fd, code = 0, on = 1;
+    socklen_t len = sizeof(code);
+    if (getsockopt(fd, SOL_SOCKET, SO_ERROR, &code, &len) != 0)
+        code = errno;
+    if (code == 0) {
+        ev_io_stop(d->loop, &d->io);
+        d->io.fd = -1; /* not ours any more */
+        setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &on, sizeof(on));
+        finish(d, fd);
+        return;
+    }
+    stop(d);
+    fail_with(d, code);
+    if (!try_next(d))
+        finish(d, d->code);
+}
+
+static void on_resolved(struct dial *d)
+{
+    struct lookup *l = d->lookup;
+    stop(d);
+    d->lookup = NULL;
+    if (l->code != 0)
+        snprintf(d->why, sizeof(d->why), "cannot resolve %s: %s", l->host, gai_strerror(l->code));
+    d->found = d->next = l->found;
+    l->found = NULL;
+    lookup_leave(l);
+    if (!try_next(d))
+        finish(d, d->code);
+}
+
+static void on_io(struct ev_loop *loop, ev_io *io, int events)
+{
+    struct dial *d = io->data;
+    if (d->lookup != NULL)
+        on_resolved(d);
+    else
+        on_connected(d);
+}
+
+/* ── life ── */
+
+/* An address needs no thread. Its first attempt is made from the loop all the same, so that `done` never comes from
+ * within. */
+static int begin(struct dial *d, struct lookup *l, double timeout_s)
+{
+    int ends[2];
+    l->code = resolve(l, AI_NUMERICHOST);
+    if (l->code != EAI_NONAME) {
+        atomic_store(&l->is_left, true);
+        ev_feed_event(d->loop, &d->io, EV_CUSTOM);
+        return 0;
+    }
+    if (pipe2(ends, O_CLOEXEC | O_NONBLOCK) != 0)
+        return ERR_IO;
+    l->done_fd = ends[1];
+    int rc = lookup_start(l);
+    if (rc != 0) {
+        close(ends[0]);
+        close(ends[1]);
+        return rc;
+    }
+    d->io.fd = ends[0];
+    wait_for(d, EV_READ, timeout_s);
+    return 0;
+}
+
+int dial_start(struct ev_loop *loop, const char *host, uint16_t port, uint32_t timeout_ms, dial_done_fn *done,
+               void *arg, struct dial **out)
+{
+    size_t host_size = strlen(host) + 1;
+    struct dial *d = calloc(1, sizeof(*d));
+    struct lookup *l = calloc(1, sizeof(*l) + host_size);
+    int rc = d == NULL || l == NULL ? ERR_NOMEM : 0;
+    if (rc == 0) {
+        memcpy(l->host, host, host_size);
+        snprintf(l->port, sizeof(l->port), "%u", port);
+        *d = (struct dial){
+            .loop = loop, .done = done, .arg = arg, .end = ev_now(loop) + timeout_ms / 1e3, .code = ERR_UNAVAILABLE};
+        ev_io_init(&d->io, on_io, -1, 0);
+        ev_timer_init(&d->timer, on_timer, 0., 0.);
+        d->io.data = d->timer.data = d;
+        d->lookup = l;
+        rc = begin(d, l, timeout_ms / 1e3);
+    }
+    if (rc != 0) {
+        if (l != NULL && l->found != NULL)
+            freeaddrinfo(l->found);
+        free(l);
+        free(d);
+        return rc;
+    }
+    *out = d;
+    return 0;
+}
+
+bool dial_is_resolving(const struct dial *d)
+{
+    return d->lookup != NULL;
+}
+
+void dial_cancel(struct dial *d)
+{
+    if (d == NULL)
+        return;
+    stop(d);
+    if (d->lookup != NULL)
+        lookup_leave(d->lookup);
+    if (d->found != NULL)
+        freeaddrinfo(d->found);
+    free(d);
+}

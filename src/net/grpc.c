@@ -1,0 +1,494 @@
+/* gRPC's calls on HTTP/2 (grpc's PROTOCOL-HTTP2.md), by nghttp2.
+ *
+ * The happy path: a call is a stream of its own. Its request is one message with five bytes before it; the answer's
+ * bytes are gathered in the call; trailers with grpc-status end it.
+ *
+ *     grpc_call ──► nghttp2 ──► out ──► socket ──► bytes ──► nghttp2 ──► on_header, on_data, on_frame ──► news ──►
+ * grpc_tell ──► handler
+ *
+ * nghttp2 must not be entered from its own callbacks, and handlers do what they like; so callbacks only take notes, and
+ * handlers are told when nghttp2 has returned.
+ *
+ * What can go wrong: a server that is none of gRPC's (an HTTP status, no grpc-status) ends its calls with words that
+ * say so. A server that goes says which calls it will still answer; the others it has not looked at. Answers without
+ * end are cut by hold_max, which counts what has come, not what was announced. */
+#include "net/grpc_private.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/must.h"
+
+#define PREFIX       5          /* compressed or not, and the length of the message */
+#define STREAM_BYTES (4 << 20)  /* flow control: what a server may send ahead, of a call */
+#define WINDOW_BYTES (16 << 20) /* and of all */
+#define STATUS_NONE  (-1)
+
+struct grpc_call {
+    struct list link; /* in grpc.calls */
+    struct list news; /* in grpc.news */
+    struct grpc *grpc;
+    struct grpc_handler handler;
+    ev_timer deadline;
+    const uint8_t *message;
+    size_t len, n_sent; /* of the prefix and the message */
+    int32_t stream;
+    bool is_stream, is_sent; /* is_sent: its headers have left, so the server may know it */
+    bool is_over, is_cancelled;
+    bool is_unprocessed;
+    int http_status, status;
+    char why[ERR_TEXT_MAX];
+    struct buf in;
+};
+
+/* ── the life of a call ── */
+
+static void call_free(struct grpc_call *c)
+{
+    ev_timer_stop(c->grpc->loop, &c->deadline);
+    list_remove(&c->link);
+    list_remove(&c->news);
+    c->grpc->held -= c->in.len;
+    buf_fini(&c->in);
+    free(c);
+}
+
+static void call_news(struct grpc_call *c)
+{
+    list_remove(&c->news);
+    list_push(&c->grpc->news, &c->news);
+}
+
+/* No more is wanted from the server; what it still sends finds no call. */
+static void let_go(struct grpc_call *c, uint32_t code)
+{
+    nghttp2_session *h2 = c->grpc->h2;
+    if (c->stream == 0 || h2 == NULL)
+        return;
+    nghttp2_session_set_stream_user_data(h2, c->stream, NULL);
+    nghttp2_submit_rst_stream(h2, NGHTTP2_FLAG_NONE, c->stream, code);
+    c->stream = 0;
+}
+
+/* `why` may be NULL: the server has given one, or there is none. */
+static void call_over(struct grpc_call *c, int status, const char *why)
+{
+    c->is_over = true;
+    c->status = status;
+    if (why != NULL)
+        snprintf(c->why, sizeof(c->why), "%s", why);
+    ev_timer_stop(c->grpc->loop, &c->deadline);
+    list_remove(&c->link);
+    call_news(c);
+}
+
+static void on_deadline(struct ev_loop *loop, ev_timer *timer, int events)
+{
+    struct grpc_call *c = timer->data;
+    struct grpc *g = c->grpc;
+    c->is_unprocessed = !c->is_sent;
+    let_go(c, NGHTTP2_CANCEL);
+    call_over(c, GRPC_DEADLINE_EXCEEDED, "no answer in time");
+    grpc_tell(g);
+}
+
+void grpc_cancel(struct grpc_call *c)
+{
+    let_go(c, NGHTTP2_CANCEL);
+    if (c->grpc->telling == c)
+        c->is_cancelled = true;
+    else
+        call_free(c);
+}
+
+void grpc_end_all(struct grpc *g)
+{
+    while (!list_is_empty(&g->calls)) {
+        struct grpc_call *c = CONTAINER_OF(g->calls.next, struct grpc_call, link);
+        c->stream = 0;
+        c->is_unprocessed = !c->is_sent;
+        call_over(c, GRPC_UNAVAILABLE, g->why);
+    }
+}
+
+/* ── telling ── */
+
+/* The next message in `in` from *at on; NULL: not complete, or not to be read (*status). */
+static const uint8_t *next_message(const struct buf *in, size_t *at, size_t *len, int *status)
+{
+    size_t left = in->len - *at;
+    if (left < PREFIX)
+        return NULL;
+    const uint8_t *p = in->data + *at;
+    size_t announced = (size_t)p[1] << 24 | (size_t)p[2] << 16 | (size_t)p[3] << 8 | p[4];
+    if (p[0] != 0) {
+        *status = GRPC_INTERNAL; /* compressed, which nobody asked for */
+        return NULL;
+    }
+    if (left - PREFIX < announced)
+        return NULL;
+    *at += PREFIX + announced;
+    *len = announced;
+    return p + PREFIX;
+}
+
+static void tell_messages(struct grpc_call *c)
+{
+    size_t at = 0, len;
+    const uint8_t *message;
+    int wrong = GRPC_OK;
+    while (!c->is_cancelled && !c->grpc->is_freed && (message = next_message(&c->in, &at, &len, &wrong)) != NULL)
+        c->handler.message(c->handler.arg, message, len);
+    c->grpc->held -= at;
+    buf_consume(&c->in, at);
+    if (wrong != GRPC_OK && !c->is_over && !c->is_cancelled) {
+        let_go(c, NGHTTP2_CANCEL);
+        call_over(c, wrong, "a compressed message");
+    }
+}
+
+static void tell_end(struct grpc_call *c)
+{
+    struct grpc_end end = {.status = c->status, .is_unprocessed = c->is_unprocessed};
+    size_t at = 0;
+    int wrong = GRPC_OK;
+    if (c->status == GRPC_OK && !c->is_stream) {
+        end.answer = next_message(&c->in, &at, &end.len, &wrong);
+        if (end.answer == NULL || at != c->in.len) {
+            end = (struct grpc_end){.status = GRPC_INTERNAL};
+            snprintf(c->why, sizeof(c->why), "not one message as answer");
+        }
+    }
+    end.why = end.status == GRPC_OK ? "" : c->why[0] != '\0' ? c->why : "an error without a text";
+    c->handler.ended(c->handler.arg, &end);
+}
+
+static void call_tell(struct grpc_call *c)
+{
+    struct grpc *g = c->grpc;
+    list_remove(&c->news);
+    g->telling = c;
+    if (c->is_stream)
+        tell_messages(c);
+    if (c->is_over && !c->is_cancelled && !g->is_freed) {
+        tell_end(c);
+        c->is_cancelled = true;
+    }
+    g->telling = NULL;
+    if (c->is_cancelled || g->is_freed)
+        call_free(c);
+}
+
+static void destroy(struct grpc *g)
+{
+    while (!list_is_empty(&g->calls))
+        call_free(CONTAINER_OF(g->calls.next, struct grpc_call, link));
+    while (!list_is_empty(&g->news))
+        call_free(CONTAINER_OF(g->news.next, struct grpc_call, news));
+    grpc_wire_stop(g);
+    nghttp2_session_del(g->h2);
+    free(g);
+}
+
+void grpc_tell(struct grpc *g)
+{
+    must(!g->is_telling);
+    g->is_telling = true;
+    if (g->state == GRPC_OPEN && g->told == GRPC_OPENING) {
+        g->told = GRPC_OPEN;
+        g->hooks.opened(g->hooks.arg);
+    }
+    while (!g->is_freed && !list_is_empty(&g->news))
+        call_tell(CONTAINER_OF(g->news.next, struct grpc_call, news));
+    if (!g->is_freed && g->state == GRPC_CLOSED && g->told != GRPC_CLOSED) {
+        g->told = GRPC_CLOSED;
+        g->hooks.closed(g->hooks.arg, g->code, g->why);
+    }
+    g->is_telling = false;
+    if (g->is_freed)
+        destroy(g);
+}
+
+/* ── what nghttp2 tells ── */
+
+static struct grpc_call *call_of(nghttp2_session *h2, int32_t stream)
+{
+    return nghttp2_session_get_stream_user_data(h2, stream);
+}
+
+static unsigned hex(uint8_t c)
+{
+    unsigned letter = (c | 0x20u) - 'a';
+    return c >= '0' && c <= '9' ? c - (unsigned)'0' : letter < 6 ? letter + 10 : 16;
+}
+
+/* grpc-message is percent-encoded; what is not printable does not get into texts for people. */
+static void take_text(char out[ERR_TEXT_MAX], const uint8_t *text, size_t len)
+{
+    size_t n = 0;
+    for (size_t i = 0; i < len && n + 1 < ERR_TEXT_MAX; i++) {
+        unsigned c = text[i];
+        if (c == '%' && i + 2 < len && hex(text[i + 1]) < 16 && hex(text[i + 2]) < 16) {
+            c = hex(text[i + 1]) << 4 | hex(text[i + 2]);
+            i += 2;
+        }
+        out[n++] = c < 0x20 || c == 0x7f ? ' ' : (char)c;
+    }
+    out[n] = '\0';
+}
+
+static int take_number(const uint8_t *text, size_t len)
+{
+    int n = 0;
+    for (size_t i = 0; i < len; i++) {
+        if (text[i] < '0' || text[i] > '9' || i == 3)
+            return GRPC_INTERNAL;
+        n = n * 10 + text[i] - '0';
+    }
+    return len > 0 ? n : GRPC_INTERNAL;
+}
+
+static int on_header(nghttp2_session *h2, const nghttp2_frame *frame, const uint8_t *name, size_t name_len,
+                     const uint8_t *value, size_t len, uint8_t flags, void *arg)
+{
+    struct grpc_call *c = call_of(h2, frame->hd.stream_id);
+    if (c == NULL)
+        return 0;
+    if (name_len == 7 && memcmp(name, ":status", 7) == 0)
+        c->http_status = take_number(value, len);
+    else if (name_len == 11 && memcmp(name, "grpc-status", 11) == 0)
+        c->status = take_number(value, len);
+    else if (name_len == 12 && memcmp(name, "grpc-message", 12) == 0)
+        take_text(c->why, value, len);
+    return 0;
+}
+
+static int on_data(nghttp2_session *h2, uint8_t flags, int32_t stream, const uint8_t *data, size_t len, void *arg)
+{
+    struct grpc *g = arg;
+    struct grpc_call *c = call_of(h2, stream);
+    if (c == NULL)
+        return 0;
+    size_t before = c->in.len;
+    if (len <= g->hold_max - g->held)
+        buf_append(&c->in, data, len);
+    g->held += c->in.len - before;
+    if (c->in.len != before + len) {
+        let_go(c, NGHTTP2_CANCEL);
+        call_over(c, GRPC_RESOURCE_EXHAUSTED, "the answer is too large");
+    } else if (c->is_stream) {
+        call_news(c);
+    }
+    return 0;
+}
+
+/* The server has ended the stream, properly. */
+static void answered(struct grpc_call *c)
+{
+    char text[32];
+    if (c->status != STATUS_NONE) {
+        call_over(c, c->status, NULL);
+    } else if (c->http_status != 200) {
+        snprintf(text, sizeof(text), "HTTP %d", c->http_status);
+        call_over(c, GRPC_UNAVAILABLE, text);
+    } else {
+        call_over(c, GRPC_INTERNAL, "no grpc-status: not a server of gRPC");
+    }
+    if (nghttp2_session_get_stream_local_close(c->grpc->h2, c->stream) == 0)
+        let_go(c, NGHTTP2_NO_ERROR);
+    else
+        nghttp2_session_set_stream_user_data(c->grpc->h2, c->stream, NULL);
+    c->stream = 0;
+}
+
+static int on_frame(nghttp2_session *h2, const nghttp2_frame *frame, void *arg)
+{
+    struct grpc *g = arg;
+    if (frame->hd.type == NGHTTP2_SETTINGS && g->state == GRPC_OPENING) {
+        g->state = GRPC_OPEN;
+        ev_timer_again(g->loop, &g->timer);
+    }
+    if (frame->hd.type != NGHTTP2_HEADERS && frame->hd.type != NGHTTP2_DATA)
+        return 0;
+    g->has_answered = true;
+    struct grpc_call *c = call_of(h2, frame->hd.stream_id);
+    if (c != NULL && (frame->hd.flags & NGHTTP2_FLAG_END_STREAM) != 0)
+        answered(c);
+    return 0;
+}
+
+/* A stream that ended otherwise: the server refused or broke it off, or it said goodbye before it got there. */
+static int on_close(nghttp2_session *h2, int32_t stream, uint32_t code, void *arg)
+{
+    struct grpc_call *c = call_of(h2, stream);
+    if (c == NULL)
+        return 0;
+    char text[64];
+    snprintf(text, sizeof(text), "broken off by the server: %s", nghttp2_http2_strerror(code));
+    nghttp2_session_set_stream_user_data(h2, stream, NULL);
+    c->stream = 0;
+    c->is_unprocessed = code == NGHTTP2_REFUSED_STREAM || !c->is_sent; /* RFC 9113, 8.7 */
+    call_over(c, GRPC_UNAVAILABLE, text);
+    return 0;
+}
+
+static int on_sent(nghttp2_session *h2, const nghttp2_frame *frame, void *arg)
+{
+    struct grpc_call *c = frame->hd.type == NGHTTP2_HEADERS ? call_of(h2, frame->hd.stream_id) : NULL;
+    if (c != NULL)
+        c->is_sent = true;
+    return 0;
+}
+
+/* ── what nghttp2 sends ── */
+
+static ssize_t read_request(nghttp2_session *h2, int32_t stream, uint8_t *out, size_t cap, uint32_t *flags,
+                            nghttp2_data_source *source, void *arg)
+{
+    struct grpc_call *c = call_of(h2, stream);
+    if (c == NULL)
+        return NGHTTP2_ERR_TEMPORAL_CALLBACK_FAILURE;
+    const uint8_t prefix[PREFIX] = {0, (uint8_t)(c->len >> 24), (uint8_t)(c->len >> 16), (uint8_t)(c->len >> 8),
+                                    (uint8_t)c->len};
+    size_t n = 0;
+    while (n < cap && c->n_sent < PREFIX)
+        out[n++] = prefix[c->n_sent++];
+    size_t left = PREFIX + c->len - c->n_sent, more = left < cap - n ? left : cap - n;
+    if (c->n_sent >= PREFIX && more > 0) {
+        memcpy(out + n, c->message + c->n_sent - PREFIX, more);
+        c->n_sent += more;
+        n += more;
+    }
+    if (c->n_sent < PREFIX + c->len)
+        return (ssize_t)n;
+    if (!c->is_stream)
+        *flags |= NGHTTP2_DATA_FLAG_EOF;
+    return n > 0 || !c->is_stream ? (ssize_t)n
+                                  : NGHTTP2_ERR_DEFERRED; /* a stream stays open, with nothing more to say */
+}
+
+#define NV(name, value, flags)                                                                                         \
+    {                                                                                                                  \
+        (uint8_t *)(uintptr_t)(name), (uint8_t *)(uintptr_t)(value), strlen(name), strlen(value), flags                \
+    }
+#define KEPT (NGHTTP2_NV_FLAG_NO_COPY_NAME | NGHTTP2_NV_FLAG_NO_COPY_VALUE)
+
+static int submit(struct grpc *g, struct grpc_call *c, const struct grpc_request *r)
+{
+    char timeout[16];
+    snprintf(timeout, sizeof(timeout), "%um", r->timeout_ms < 99999999 ? r->timeout_ms : 99999999); /* eight digits */
+    nghttp2_nv headers[8 + GRPC_HEADERS_MAX] = {
+        NV(":method", "POST", KEPT), NV(":scheme", g->scheme, KEPT),
+        NV(":path", r->path, KEPT),  NV(":authority", g->authority, KEPT),
+        NV("te", "trailers", KEPT),  NV("content-type", "application/grpc", KEPT),
+    };
+    size_t n = 6;
+    must(r->n_headers <= GRPC_HEADERS_MAX);
+    if (r->timeout_ms != 0)
+        headers[n++] = (nghttp2_nv)NV("grpc-timeout", timeout, NGHTTP2_NV_FLAG_NO_COPY_NAME);
+    for (size_t i = 0; i < r->n_headers; i++)
+        headers[n++] = (nghttp2_nv)NV(r->headers[i].name, r->headers[i].value, NGHTTP2_NV_FLAG_NONE);
+    c->stream =
+        nghttp2_submit_request(g->h2, NULL, headers, n, &(nghttp2_data_provider){.read_callback = read_request}, c);
+    if (nghttp2_session_get_next_stream_id(g->h2) > INT32_MAX) /* the last of a thousand million: a new connection */
+        nghttp2_session_terminate_session(g->h2, NGHTTP2_NO_ERROR);
+    return c->stream > 0 ? 0 : ERR_NOMEM;
+}
+
+struct grpc_call *grpc_call(struct grpc *g, const struct grpc_request *r, const struct grpc_handler *h)
+{
+    must(grpc_is_ready(g));
+    struct grpc_call *c = malloc(sizeof(*c));
+    if (c == NULL)
+        return NULL;
+    *c = (struct grpc_call){.grpc = g,
+                            .handler = *h,
+                            .message = r->message,
+                            .len = r->len,
+                            .is_stream = r->is_stream,
+                            .status = STATUS_NONE};
+    list_init(&c->link);
+    list_init(&c->news);
+    buf_init(&c->in, 0);
+    ev_timer_init(&c->deadline, on_deadline, r->timeout_ms / 1e3, 0.);
+    c->deadline.data = c;
+    if (submit(g, c, r) != 0) {
+        free(c);
+        return NULL;
+    }
+    list_push(&g->calls, &c->link);
+    if (r->timeout_ms != 0) {
+        ev_now_update(g->loop); /* relative to now, not to the beginning of a long turn */
+        ev_timer_start(g->loop, &c->deadline);
+    }
+    return c;
+}
+
+/* ── the session ── */
+
+int grpc_receive(struct grpc *g, const uint8_t *bytes, size_t len)
+{
+    return nghttp2_session_mem_recv(g->h2, bytes, len) == (ssize_t)len ? 0 : ERR_FORMAT;
+}
+
+static int session_new(struct grpc *g)
+{
+    static const nghttp2_settings_entry settings[] = {
+        {NGHTTP2_SETTINGS_ENABLE_PUSH, 0},
+        {NGHTTP2_SETTINGS_INITIAL_WINDOW_SIZE, STREAM_BYTES},
+    };
+    nghttp2_session_callbacks *calls;
+    if (nghttp2_session_callbacks_new(&calls) != 0)
+        return ERR_NOMEM;
+    nghttp2_session_callbacks_set_on_header_callback(calls, on_header);
+    nghttp2_session_callbacks_set_on_data_chunk_recv_callback(calls, on_data);
+    nghttp2_session_callbacks_set_on_frame_recv_callback(calls, on_frame);
+    nghttp2_session_callbacks_set_on_frame_send_callback(calls, on_sent);
+    nghttp2_session_callbacks_set_on_stream_close_callback(calls, on_close);
+    int rc = nghttp2_session_client_new(&g->h2, calls, g);
+    nghttp2_session_callbacks_del(calls);
+    if (rc != 0 ||
+        nghttp2_submit_settings(g->h2, NGHTTP2_FLAG_NONE, settings, sizeof(settings) / sizeof(settings[0])) != 0 ||
+        nghttp2_session_set_local_window_size(g->h2, NGHTTP2_FLAG_NONE, 0, WINDOW_BYTES) != 0)
+        return ERR_NOMEM;
+    return 0;
+}
+
+bool grpc_is_ready(const struct grpc *g)
+{
+    return g->state == GRPC_OPEN && nghttp2_session_check_request_allowed(g->h2) != 0;
+}
+
+int grpc_new(const struct grpc_options *o, const struct grpc_hooks *hooks, struct grpc **out)
+{
+    struct grpc *g = calloc(1, sizeof(*g));
+    if (g == NULL)
+        return ERR_NOMEM;
+    g->loop = o->loop;
+    g->hooks = *hooks;
+    g->hold_max = o->hold_max;
+    g->scheme = o->tls != NULL ? "https" : "http";
+    list_init(&g->calls);
+    list_init(&g->news);
+    snprintf(g->authority, sizeof(g->authority), strchr(o->host, ':') != NULL ? "[%s]:%u" : "%s:%u", o->host, o->port);
+    int rc = grpc_wire_start(g, o);
+    if (rc == 0)
+        rc = session_new(g);
+    if (rc != 0) {
+        destroy(g);
+        return rc;
+    }
+    *out = g;
+    return 0;
+}
+
+void grpc_free(struct grpc *g)
+{
+    if (g == NULL)
+        return;
+    if (g->is_telling)
+        g->is_freed = true;
+    else
+        destroy(g);
+}

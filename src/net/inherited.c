@@ -1,0 +1,114 @@
+/* The protocol of socket activation is that of sd_listen_fds(3), without its library: descriptors from 3 on, their
+ * number in the environment. The names that systemd gives them are not needed: an address says more. */
+#include "config.h" /* _GNU_SOURCE */
+
+#include "net/inherited.h"
+
+#include <fcntl.h>
+#include <netinet/in.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/socket.h>
+#include <sys/un.h>
+#include <unistd.h>
+
+#include "base/log.h"
+#include "net/listen.h"
+
+#define FIRST_FD 3
+
+int given_add(struct given *g, int fd, enum socket_owner owner)
+{
+    struct given_socket *more = reallocarray(g->sockets, g->n + 1, sizeof(*more));
+    if (more == NULL) {
+        close(fd);
+        return ERR_NOMEM;
+    }
+    g->sockets = more;
+    g->sockets[g->n++] = (struct given_socket){.fd = fd, .owner = owner};
+    return 0;
+}
+
+int given_by_manager(struct given *g)
+{
+    const char *pid = getenv("LISTEN_PID"), *count = getenv("LISTEN_FDS");
+    int rc = 0, n = pid != NULL && count != NULL && strtol(pid, NULL, 10) == getpid() ? atoi(count) : 0;
+    for (int fd = FIRST_FD; rc == 0 && fd < FIRST_FD + n && fcntl(fd, F_SETFD, FD_CLOEXEC) == 0; fd++)
+        rc = given_add(g, fd, SOCKET_IS_LENT);
+    unsetenv("LISTEN_PID"); /* they are not for check scripts */
+    unsetenv("LISTEN_FDS");
+    unsetenv("LISTEN_FDNAMES");
+    return rc;
+}
+
+/* Where it is bound; false: it is no socket that the configuration could name. */
+static bool find_address(int fd, struct config_listen *out)
+{
+    struct sockaddr_storage addr;
+    socklen_t len = sizeof(addr);
+    memset(&addr, 0, sizeof(addr));
+    *out = (struct config_listen){.port = 0};
+    if (getsockname(fd, (struct sockaddr *)&addr, &len) != 0)
+        return false;
+    if (addr.ss_family == AF_INET) {
+        const struct sockaddr_in *v4 = (const struct sockaddr_in *)&addr;
+        out->port = ntohs(v4->sin_port);
+        memcpy(out->address, &v4->sin_addr, 4);
+    } else if (addr.ss_family == AF_INET6) {
+        const struct sockaddr_in6 *v6 = (const struct sockaddr_in6 *)&addr;
+        out->is_v6 = true;
+        out->port = ntohs(v6->sin6_port);
+        memcpy(out->address, &v6->sin6_addr, 16);
+    } else if (addr.ss_family == AF_UNIX) {
+        out->is_unix = true;
+        memcpy(out->path, ((const struct sockaddr_un *)&addr)->sun_path, sizeof(out->path) - 1);
+    }
+    return addr.ss_family == AF_INET || addr.ss_family == AF_INET6 || addr.ss_family == AF_UNIX;
+}
+
+static int type_of(int fd)
+{
+    int type = 0;
+    socklen_t len = sizeof(type);
+    return getsockopt(fd, SOL_SOCKET, SO_TYPE, &type, &len) == 0 ? type : 0;
+}
+
+static bool is_same(const struct config_listen *a, const struct config_listen *b)
+{
+    return a->is_unix == b->is_unix && a->is_v6 == b->is_v6 &&
+           (a->is_unix ? strcmp(a->path, b->path) == 0
+                       : a->port == b->port && memcmp(a->address, b->address, a->is_v6 ? 16 : 4) == 0);
+}
+
+int given_take(struct given *g, const struct config_listen *at, int socktype, enum socket_owner *owner)
+{
+    for (size_t i = 0; i < g->n; i++) {
+        struct config_listen where;
+        int fd = g->sockets[i].fd;
+        if (fd >= 0 && type_of(fd) == socktype && find_address(fd, &where) && is_same(&where, at)) {
+            g->sockets[i].fd = -1;
+            if (owner != NULL)
+                *owner = g->sockets[i].owner;
+            return fd;
+        }
+    }
+    return -1;
+}
+
+void given_close(struct given *g)
+{
+    for (size_t i = 0; i < g->n; i++) {
+        struct config_listen where;
+        char text[LISTEN_TEXT_MAX];
+        int fd = g->sockets[i].fd;
+        if (fd < 0)
+            continue;
+        bool is_known = find_address(fd, &where);
+        log_event(LOG_LEVEL_WARN, "socket_unused", "address", is_known ? listen_text(&where, text) : "unknown",
+                  "protocol", type_of(fd) == SOCK_DGRAM ? "udp" : "tcp", "why",
+                  "it was given to this server, but no `listen` of the configuration names it; it is closed", NULL);
+        close(fd);
+    }
+    free(g->sockets);
+    *g = (struct given){.n = 0};
+}

@@ -1,0 +1,122 @@
+/* Asks the kernel and a file that others write: DHCP clients, systemd-resolved, people. */
+#include "config.h" /* _GNU_SOURCE */
+
+#include "net/netconf.h"
+
+#include <arpa/inet.h>
+#include <errno.h>
+#include <ifaddrs.h>
+#include <net/if.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/stat.h>
+
+#include "base/hash.h"
+
+#define DNS_PORT      53
+#define RESOLVED_FILE "/run/systemd/resolve/resolv.conf" /* whom systemd-resolved asks */
+
+/* The bytes of an address of either family; NULL: another family. */
+static const uint8_t *bytes_of(const struct sockaddr *a)
+{
+    if (a == NULL || (a->sa_family != AF_INET && a->sa_family != AF_INET6))
+        return NULL;
+    return a->sa_family == AF_INET6 ? ((const struct sockaddr_in6 *)(const void *)a)->sin6_addr.s6_addr
+                                    : (const uint8_t *)&((const struct sockaddr_in *)(const void *)a)->sin_addr;
+}
+
+int host_networks(void (*each)(void *arg, const struct config_network *network, const uint8_t *address), void *arg)
+{
+    struct ifaddrs *all;
+    if (getifaddrs(&all) != 0)
+        return ERR_IO;
+    for (const struct ifaddrs *i = all; i != NULL; i = i->ifa_next) {
+        const uint8_t *address = bytes_of(i->ifa_addr), *mask = bytes_of(i->ifa_netmask);
+        if (address == NULL || mask == NULL || (i->ifa_flags & IFF_UP) == 0)
+            continue;
+        struct config_network network = {.is_v6 = i->ifa_addr->sa_family == AF_INET6};
+        for (size_t k = 0; k < (network.is_v6 ? 16 : 4); k++) {
+            network.address[k] = address[k] & mask[k];
+            network.prefix_len = (uint8_t)(network.prefix_len + __builtin_popcount(mask[k]));
+        }
+        each(arg, &network, address);
+    }
+    freeifaddrs(all);
+    return 0;
+}
+
+/* The order does not matter. Each container that starts brings a link-local address, of the same network as all
+ * others. */
+static void add_to_digest(void *digest, const struct config_network *network, const uint8_t *address)
+{
+    bool is_link_local = network->is_v6 && address[0] == 0xfe && (address[1] & 0xc0) == 0x80;
+    if (!is_link_local)
+        *(uint64_t *)digest += hash_bytes(address, network->is_v6 ? 16 : 4, network->prefix_len);
+}
+
+uint64_t host_networks_digest(void)
+{
+    uint64_t digest = 0;
+    return host_networks(add_to_digest, &digest) == 0 ? digest : 0;
+}
+
+/* "192.0.2.53", "2001:db8::53", "fe80::1%eth0". */
+static bool server_parse(char *text, struct forward_server *out)
+{
+    *out = (struct forward_server){.port = DNS_PORT};
+    if (inet_pton(AF_INET, text, out->address) == 1)
+        return true;
+    char *scope = strchr(text, '%');
+    if (scope != NULL) {
+        *scope = '\0';
+        out->scope = if_nametoindex(scope + 1);
+    }
+    out->is_v6 = true;
+    return inet_pton(AF_INET6, text, out->address) == 1;
+}
+
+static int read_name_servers(const char *path, struct forward_server *out, size_t cap)
+{
+    char line[512], text[INET6_ADDRSTRLEN + IF_NAMESIZE + 1];
+    int n = 0;
+    FILE *f = fopen(path, "re");
+    if (f == NULL)
+        return ERR_IO;
+    while ((size_t)n < cap && fgets(line, sizeof(line), f) != NULL)
+        n += sscanf(line, "nameserver%*[ \t]%62s", text) == 1 && server_parse(text, &out[n]);
+    bool is_read = !ferror(f);
+    fclose(f);
+    return is_read ? n : ERR_IO;
+}
+
+/* 127.0.0.53, systemd-resolved's own address. */
+static bool is_resolved(const struct forward_server *s)
+{
+    return !s->is_v6 && memcmp(s->address, (const uint8_t[]){127, 0, 0, 53}, 4) == 0;
+}
+
+/* systemd-resolved sends our domains here, and at the same time many other names: with it as upstream they would go in
+ * circles. */
+int host_name_servers(const char *path, struct forward_server *out, size_t cap)
+{
+    int n = read_name_servers(path, out, cap);
+    if (n != 1 || !is_resolved(&out[0]))
+        return n;
+    int behind = read_name_servers(RESOLVED_FILE, out, cap);
+    return behind >= 0 ? behind : read_name_servers(path, out, cap);
+}
+
+uint64_t host_name_servers_digest(const char *path)
+{
+    return host_file_digest(path) + host_file_digest(RESOLVED_FILE);
+}
+
+uint64_t host_file_digest(const char *path)
+{
+    struct stat st;
+    if (stat(path, &st) != 0)
+        return 0;
+    const uint64_t what[] = {st.st_dev, st.st_ino, (uint64_t)st.st_size, (uint64_t)st.st_mtim.tv_sec,
+                             (uint64_t)st.st_mtim.tv_nsec};
+    return hash_bytes(what, sizeof(what), 0);
+}

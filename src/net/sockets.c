@@ -1,0 +1,174 @@
+/* Opens what the configuration names, in its order; the first failure closes what is open. */
+#include "config.h" /* _GNU_SOURCE */
+
+#include "net/sockets.h"
+
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "sys/mkdir.h"
+
+/* Room for one more pair; its sockets are -1. */
+static int add_pair(struct sockets *s, size_t i)
+{
+    struct listen_pair *more = reallocarray(s->pairs[i], s->n_pairs[i] + 1, sizeof(*more));
+    if (more == NULL)
+        return ERR_NOMEM;
+    s->pairs[i] = more;
+    more[s->n_pairs[i]++] = (struct listen_pair){.udp = -1, .tcp = -1};
+    return 0;
+}
+
+/* One pair for each worker at least, and all that is given for the address. */
+static int make_pairs(struct sockets *s, size_t i, unsigned n_workers, struct given *given)
+{
+    for (unsigned k = 0;; k++) {
+        struct listen_pair pair = {.udp = given_take(given, &s->dns[i], SOCK_DGRAM, NULL),
+                                   .tcp = given_take(given, &s->dns[i], SOCK_STREAM, NULL)};
+        if (k >= n_workers && pair.udp < 0 && pair.tcp < 0)
+            return 0;
+        if (add_pair(s, i) != 0) {
+            listen_close_pairs(&pair, 1);
+            return ERR_NOMEM;
+        }
+        s->pairs[i][k] = pair;
+    }
+}
+
+static int open_dns(const struct config *c, unsigned n_workers, struct given *given, struct sockets *s, struct err *e)
+{
+    int rc = 0;
+    for (size_t i = 0; rc == 0 && i < c->dns.n_listen; i++) {
+        s->dns[i] = c->dns.listen[i];
+        s->n_dns++;
+        rc = make_pairs(s, i, n_workers, given);
+        rc = rc == 0 ? listen_open_pairs(&s->dns[i], s->pairs[i], s->n_pairs[i], e)
+                     : err_set(e, rc, "%s", err_meaning(rc));
+    }
+    return rc;
+}
+
+int sockets_fill(struct sockets *s, struct err *e)
+{
+    int rc = 0;
+    for (size_t i = 0; rc == 0 && i < s->n_dns; i++)
+        rc = listen_fill_pairs(&s->dns[i], s->pairs[i], s->n_pairs[i], e);
+    return rc;
+}
+
+static int open_one(struct socket_list *s, size_t i, const char *user, struct given *given, struct err *e)
+{
+    s->fds[i] = given_take(given, &s->at[i], SOCK_STREAM, &s->owner[i]);
+    if (s->fds[i] >= 0)
+        return listen_adopt(&s->at[i], SOCK_STREAM, s->fds[i], e);
+    s->has_made_folder[i] = s->at[i].is_unix && folder_make(s->at[i].path, user);
+    return listen_open(&s->at[i], SOCK_STREAM, &s->fds[i], e);
+}
+
+static int open_list(const struct config_listen *at, size_t n, const char *user, struct given *given,
+                     struct socket_list *s, struct err *e)
+{
+    for (size_t i = 0; i < n; i++) {
+        s->at[i] = at[i];
+        s->n++;
+        int rc = open_one(s, i, user, given, e);
+        if (rc != 0)
+            return rc;
+    }
+    return 0;
+}
+
+static void close_list(struct socket_list *s)
+{
+    for (size_t i = 0; i < s->n; i++)
+        if (s->owner[i] == SOCKET_IS_OURS)
+            listen_close(&s->at[i], s->fds[i]);
+        else if (s->fds[i] >= 0)
+            close(s->fds[i]);
+    for (size_t i = 0; i < s->n; i++) /* two sockets may be in one folder: when both are gone */
+        if (s->has_made_folder[i])
+            folder_remove(s->at[i].path);
+}
+
+int sockets_open(const struct config *c, unsigned n_workers, struct given *given, struct sockets *out, struct err *e)
+{
+    memset(out, 0, sizeof(*out));
+    int rc = open_dns(c, n_workers, given, out, e);
+    if (rc == 0)
+        rc = open_list(c->registry.listen, c->registry.n_listen, c->server.user, given, &out->registry, e);
+    if (rc == 0)
+        rc = open_list(c->http.listen, c->http.n_listen, c->server.user, given, &out->http, e);
+    if (rc == 0)
+        rc = open_list(c->http.tls_listen, c->http.n_tls_listen, c->server.user, given, &out->http_tls, e);
+    if (rc != 0)
+        sockets_close(out);
+    return rc;
+}
+
+static void change_owner(struct sockets *s, enum socket_owner from, enum socket_owner to)
+{
+    struct socket_list *const lists[] = {&s->registry, &s->http, &s->http_tls};
+    for (size_t i = 0; i < sizeof(lists) / sizeof(lists[0]); i++) {
+        for (size_t k = 0; k < lists[i]->n; k++) {
+            lists[i]->owner[k] = lists[i]->owner[k] == from ? to : lists[i]->owner[k];
+            lists[i]->has_made_folder[k] &= to == SOCKET_IS_OURS;
+        }
+    }
+}
+
+void sockets_own(struct sockets *s)
+{
+    change_owner(s, SOCKET_IS_INHERITED, SOCKET_IS_OURS);
+}
+
+void sockets_leave(struct sockets *s)
+{
+    change_owner(s, SOCKET_IS_OURS, SOCKET_IS_INHERITED);
+}
+
+int sockets_each(const struct sockets *s, int (*each)(void *arg, int fd, enum socket_owner owner), void *arg)
+{
+    const struct socket_list *const lists[] = {&s->registry, &s->http, &s->http_tls};
+    int rc = 0;
+    for (size_t i = 0; i < s->n_dns; i++) {
+        for (unsigned k = 0; rc == 0 && k < s->n_pairs[i]; k++) {
+            rc = each(arg, s->pairs[i][k].udp, SOCKET_IS_OURS);
+            rc = rc == 0 ? each(arg, s->pairs[i][k].tcp, SOCKET_IS_OURS) : rc;
+        }
+    }
+    for (size_t i = 0; i < sizeof(lists) / sizeof(lists[0]); i++)
+        for (size_t k = 0; rc == 0 && k < lists[i]->n; k++)
+            rc = each(arg, lists[i]->fds[k], lists[i]->owner[k]);
+    return rc;
+}
+
+void sockets_close(struct sockets *s)
+{
+    for (size_t i = 0; i < s->n_dns; i++) {
+        listen_close_pairs(s->pairs[i], s->n_pairs[i]);
+        free(s->pairs[i]);
+    }
+    close_list(&s->http_tls);
+    close_list(&s->http);
+    close_list(&s->registry);
+    memset(s, 0, sizeof(*s));
+}
+
+void sockets_text(const struct config_listen *list, size_t n, struct buf *out)
+{
+    char text[LISTEN_TEXT_MAX];
+    for (size_t i = 0; i < n; i++) {
+        buf_puts(out, i > 0 ? "," : "");
+        buf_puts(out, listen_text(&list[i], text));
+    }
+}
+
+void sockets_json(struct json *j, const char *key, const struct config_listen *list, size_t n)
+{
+    char text[LISTEN_TEXT_MAX];
+    json_open(j, key, '[');
+    for (size_t i = 0; i < n; i++)
+        json_text(j, NULL, listen_text(&list[i], text));
+    json_close(j, ']');
+}

@@ -1,0 +1,242 @@
+/* TLS through OpenSSL.
+ *
+ * The happy path: one SSL_CTX holds trust and certificate, each connection has an SSL on its socket, and SSL_read and
+ * SSL_write make the handshake on their way.
+ *
+ * What can go wrong: a certificate that is not trusted or is somebody else's ends the connection with OpenSSL's words
+ * for it. Files may change while the process runs; they are looked at for each connection, and read if a date or size
+ * differs. OpenSSL writes with write(2), so the process must ignore SIGPIPE. Its queue of errors belongs to the thread:
+ * it is emptied before each call, or an old error would be taken for a new one. */
+#include "config.h" /* _GNU_SOURCE */
+#include "net/tls.h"
+
+#include <arpa/inet.h>
+#include <errno.h>
+#include <openssl/err.h>
+#include <openssl/pem.h>
+#include <openssl/ssl.h>
+#include <openssl/x509v3.h>
+#include <stdint.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <time.h>
+
+#include "net/dial.h"
+
+enum { FILE_CA, FILE_CERT, FILE_KEY, FILES };
+
+struct tls {
+    SSL_CTX *ctx;
+    bool is_insecure;
+    struct {
+        char *path; /* NULL: none */
+        struct timespec changed;
+        off_t size;
+    } files[FILES];
+};
+
+struct tls_conn {
+    SSL *ssl;
+    bool wants_write;
+};
+
+/* ── files ── */
+
+static bool look(struct tls *t)
+{
+    bool has_changed = false;
+    for (int i = 0; i < FILES; i++) {
+        struct stat st;
+        if (t->files[i].path == NULL || stat(t->files[i].path, &st) != 0)
+            continue;
+        has_changed |= st.st_size != t->files[i].size || st.st_mtim.tv_sec != t->files[i].changed.tv_sec ||
+                       st.st_mtim.tv_nsec != t->files[i].changed.tv_nsec;
+        t->files[i].size = st.st_size;
+        t->files[i].changed = st.st_mtim;
+    }
+    return has_changed;
+}
+
+static const char *reason(void)
+{
+    unsigned long code = ERR_peek_error();
+    const char *text = ERR_SYSTEM_ERROR(code) ? dial_reason(ERR_GET_REASON(code)) : ERR_reason_error_string(code);
+    return text != NULL ? text : "unknown error of TLS";
+}
+
+/* The first of the files that is wrong, or FILES. */
+static int fill(SSL_CTX *ctx, const struct tls *t)
+{
+    const char *ca = t->files[FILE_CA].path, *cert = t->files[FILE_CERT].path, *key = t->files[FILE_KEY].path;
+    if (ca == NULL ? SSL_CTX_set_default_verify_paths(ctx) != 1 : SSL_CTX_load_verify_locations(ctx, ca, NULL) != 1)
+        return FILE_CA;
+    if (cert != NULL && SSL_CTX_use_certificate_chain_file(ctx, cert) != 1)
+        return FILE_CERT;
+    if (key != NULL &&
+        (SSL_CTX_use_PrivateKey_file(ctx, key, SSL_FILETYPE_PEM) != 1 || SSL_CTX_check_private_key(ctx) != 1))
+        return FILE_KEY;
+    return FILES;
+}
+
+static int load(struct tls *t, struct err *e)
+{
+    static const unsigned char h2[] = {2, 'h', '2'};
+    ERR_clear_error();
+    SSL_CTX *ctx = SSL_CTX_new(TLS_client_method());
+    if (ctx == NULL || SSL_CTX_set_min_proto_version(ctx, TLS1_2_VERSION) != 1 ||
+        SSL_CTX_set_alpn_protos(ctx, h2, sizeof(h2)) != 0) {
+        SSL_CTX_free(ctx);
+        return err_set(e, ERR_NOMEM, "no memory for TLS");
+    }
+    int wrong = fill(ctx, t);
+    if (wrong != FILES) {
+        const char *path = t->files[wrong].path;
+        int rc = err_set(e, ERR_BADARG, "%s: %s", path != NULL ? path : "the system's certificates", reason());
+        SSL_CTX_free(ctx);
+        return rc;
+    }
+    SSL_CTX_set_verify(ctx, t->is_insecure ? SSL_VERIFY_NONE : SSL_VERIFY_PEER, NULL);
+    SSL_CTX_set_mode(ctx,
+                     SSL_MODE_ENABLE_PARTIAL_WRITE | SSL_MODE_ACCEPT_MOVING_WRITE_BUFFER | SSL_MODE_RELEASE_BUFFERS);
+    SSL_CTX_free(t->ctx);
+    t->ctx = ctx;
+    return 0;
+}
+
+int tls_new(const struct tls_files *files, struct tls **out, struct err *e)
+{
+    const char *paths[FILES] = {[FILE_CA] = files->ca, [FILE_CERT] = files->cert, [FILE_KEY] = files->key};
+    if ((files->cert == NULL) != (files->key == NULL))
+        return err_set(e, ERR_BADARG, "a certificate and its key are needed, not one of them");
+    struct tls *t = calloc(1, sizeof(*t));
+    bool has_memory = t != NULL;
+    for (int i = 0; has_memory && i < FILES; i++) {
+        t->files[i].path = paths[i] != NULL ? strdup(paths[i]) : NULL;
+        has_memory = paths[i] == NULL || t->files[i].path != NULL;
+    }
+    int rc = has_memory ? 0 : err_set(e, ERR_NOMEM, "no memory for TLS");
+    if (rc == 0) {
+        t->is_insecure = files->is_insecure;
+        look(t);
+        rc = load(t, e);
+    }
+    if (rc != 0) {
+        tls_free(t);
+        return rc;
+    }
+    *out = t;
+    return 0;
+}
+
+void tls_free(struct tls *t)
+{
+    if (t == NULL)
+        return;
+    for (int i = 0; i < FILES; i++)
+        free(t->files[i].path);
+    SSL_CTX_free(t->ctx);
+    free(t);
+}
+
+uint64_t tls_certificate_ends_us(const char *pem)
+{
+    BIO *in = BIO_new_mem_buf(pem, -1);
+    X509 *certificate = in != NULL ? PEM_read_bio_X509(in, NULL, NULL, NULL) : NULL;
+    struct tm end = {.tm_year = 0};
+    bool is_known = certificate != NULL && ASN1_TIME_to_tm(X509_get0_notAfter(certificate), &end) == 1;
+    X509_free(certificate);
+    BIO_free(in);
+    ERR_clear_error();
+    return is_known ? (uint64_t)timegm(&end) * 1000000 : 0;
+}
+
+/* ── connections ── */
+
+static bool expect(SSL *ssl, const char *name)
+{
+    unsigned char address[16];
+    if (inet_pton(AF_INET, name, address) == 1 || inet_pton(AF_INET6, name, address) == 1)
+        return X509_VERIFY_PARAM_set1_ip_asc(SSL_get0_param(ssl), name) == 1;
+    /* What SSL_set_tlsext_host_name does, which drops a const. */
+    return SSL_ctrl(ssl, SSL_CTRL_SET_TLSEXT_HOSTNAME, TLSEXT_NAMETYPE_host_name, (void *)(uintptr_t)name) == 1 &&
+           SSL_set1_host(ssl, name) == 1;
+}
+
+void tls_lend_trust(struct tls *t, void *ssl_ctx)
+{
+    if (look(t))
+        (void)load(t, NULL);
+    SSL_CTX_set1_cert_store(ssl_ctx, SSL_CTX_get_cert_store(t->ctx));
+}
+
+int tls_open(struct tls *t, int fd, const char *name, struct tls_conn **out)
+{
+    if (look(t))
+        (void)load(t, NULL);
+    struct tls_conn *c = calloc(1, sizeof(*c));
+    if (c != NULL)
+        c->ssl = SSL_new(t->ctx);
+    if (c == NULL || c->ssl == NULL || !expect(c->ssl, name) || SSL_set_fd(c->ssl, fd) != 1) {
+        tls_close(c);
+        return ERR_NOMEM;
+    }
+    SSL_set_connect_state(c->ssl);
+    *out = c;
+    return 0;
+}
+
+void tls_close(struct tls_conn *c)
+{
+    if (c == NULL)
+        return;
+    if (c->ssl != NULL && SSL_is_init_finished(c->ssl))
+        SSL_shutdown(c->ssl); /* says so to the server; its answer is not waited for */
+    ERR_clear_error();
+    SSL_free(c->ssl);
+    free(c);
+}
+
+/* What a call that gave no bytes means. */
+static ssize_t explain(struct tls_conn *c, int rc, int os_errno, struct err *e)
+{
+    switch (SSL_get_error(c->ssl, rc)) {
+    case SSL_ERROR_WANT_READ:
+        c->wants_write = false;
+        return 0;
+    case SSL_ERROR_WANT_WRITE:
+        c->wants_write = true;
+        return 0;
+    case SSL_ERROR_ZERO_RETURN:
+        return err_set(e, ERR_MORE, "connection closed by peer");
+    case SSL_ERROR_SYSCALL:
+        return err_set(e, ERR_IO, "%s", os_errno != 0 ? dial_reason(os_errno) : "connection closed by peer");
+    }
+    long verified = SSL_get_verify_result(c->ssl);
+    if (verified != X509_V_OK && !SSL_is_init_finished(c->ssl))
+        return err_set(e, ERR_IO, "its certificate: %s", X509_verify_cert_error_string(verified));
+    return err_set(e, ERR_IO, "TLS: %s", reason());
+}
+
+ssize_t tls_read(struct tls_conn *c, void *to, size_t cap, struct err *e)
+{
+    size_t n = 0;
+    ERR_clear_error();
+    errno = 0;
+    int rc = SSL_read_ex(c->ssl, to, cap, &n);
+    return rc == 1 ? (ssize_t)n : explain(c, rc, errno, e);
+}
+
+ssize_t tls_write(struct tls_conn *c, const void *from, size_t len, struct err *e)
+{
+    size_t n = 0;
+    ERR_clear_error();
+    errno = 0;
+    int rc = SSL_write_ex(c->ssl, from, len, &n);
+    return rc == 1 ? (ssize_t)n : explain(c, rc, errno, e);
+}
+
+bool tls_wants_write(const struct tls_conn *c)
+{
+    return c->wants_write;
+}

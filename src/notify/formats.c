@@ -1,0 +1,218 @@
+/* Messages in the forms of others.
+ *
+ * Mail is ASCII throughout: any server takes it, and quoted-printable (RFC 2045 section 6.7) also hides what a mail
+ * server could stumble over, such as long lines and leading dots.
+ *
+ * Alertmanager knows an alert by its labels, so those of its end are the same as those of its beginning: nothing is
+ * among them that may differ. It wants to hear of an alert again and again, and ends it at the time that it heard last:
+ * so an instance that nobody will ever hear of again is no alert for ever. */
+#include <string.h>
+
+#include "base/clock.h"
+#include "base/json.h"
+#include "notify/text.h"
+
+#define QUOTED_LINE_MAX 76                                  /* characters, without CRLF */
+#define NO_WIDTH        "\xe2\x80\x8b"                      /* a space that nobody sees */
+#define CHAT_MAX        2000                                /* bytes; Discord refuses a longer text as a whole */
+#define ALERT_LASTS_US  (UINT64_C(7) * 24 * 3600 * 1000000) /* where nothing is repeated */
+#define REPEATS         4 /* that may be lost, as with Prometheus, before the alert is over */
+#define TEST_LASTS_US   (60 * 1000000)
+#define US_PER_MS       1000
+
+/* ── mail ── */
+
+static void put_quoted(const struct buf *text, struct buf *out)
+{
+    size_t column = 0;
+    for (size_t i = 0; i < text->len; i++) {
+        uint8_t c = text->data[i];
+        if (c == '\n') {
+            buf_puts(out, "\r\n");
+            column = 0;
+            continue;
+        }
+        if (column + 3 > QUOTED_LINE_MAX - 1) { /* room for the '=' that joins the lines */
+            buf_puts(out, "=\r\n");
+            column = 0;
+        }
+        bool is_last = i + 1 == text->len || text->data[i + 1] == '\n';
+        bool is_plain = c >= ' ' && c <= '~' && c != '=' && !(c == '.' && column == 0) && !(c == ' ' && is_last);
+        buf_printf(out, is_plain ? "%c" : "=%02X", c);
+        column += is_plain ? 1 : 3;
+    }
+}
+
+void notify_mail(const struct notify_message *m, const struct notify_mail *mail, struct buf *out)
+{
+    char date[CLOCK_TEXT_MAX], summary[NOTIFY_SUMMARY_MAX], id[NOTIFY_ID_LEN + 1];
+    const char *domain = strrchr(mail->from, '@');
+    struct buf text;
+    buf_printf(out, "Date: %s\r\nFrom: rollcall <%s>\r\nTo: ", clock_format(m->wall_us, CLOCK_MAIL, date), mail->from);
+    for (size_t i = 0; i < mail->n_to; i++)
+        buf_printf(out, "%s%s", i > 0 ? ",\r\n " : "", mail->to[i]);
+    buf_printf(out,
+               "\r\nSubject: [rollcall] %s\r\nMessage-ID: <%s.%s@%s>\r\nAuto-Submitted: auto-generated\r\n"
+               "X-Auto-Response-Suppress: All\r\nMIME-Version: 1.0\r\nContent-Type: text/plain; charset=utf-8\r\n"
+               "Content-Transfer-Encoding: quoted-printable\r\n\r\n",
+               notify_summary(m, summary), notify_message_id(m, id), m->notifier,
+               domain != NULL ? domain + 1 : "rollcall");
+    buf_init(&text, 0);
+    notify_text(m, NOTIFY_LISTED, &text);
+    put_quoted(&text, out);
+    out->failed |= text.failed;
+    buf_fini(&text);
+}
+
+/* ── chat rooms ── */
+
+/* What stands for a character; NULL: itself. Checks may say anything, and <!channel>, @all or @room call everybody:
+ * after an @ comes a space without width. Those who are like Slack read Markdown, in which only two spaces keep the end
+ * of a line. */
+static const char *escape(char c, bool is_slack)
+{
+    switch (c) {
+    case '@':
+        return "@" NO_WIDTH;
+    case '<':
+        return is_slack ? "&lt;" : NULL;
+    case '>':
+        return is_slack ? "&gt;" : NULL;
+    case '&':
+        return is_slack ? "&amp;" : NULL;
+    case '\n':
+        return is_slack ? "  \n" : NULL;
+    default:
+        return NULL;
+    }
+}
+
+static void write_chat(const struct notify_message *m, size_t max, bool is_slack, struct buf *out)
+{
+    struct buf plain;
+    buf_init(&plain, 0);
+    notify_text(m, max, &plain);
+    for (size_t i = 0; i < plain.len; i++) {
+        const char one[] = {(char)plain.data[i], '\0'}, *other = escape(one[0], is_slack);
+        if (one[0] == '(' && i > 0 && plain.data[i - 1] == ']')
+            buf_puts(out, NO_WIDTH); /* a link of Markdown, or a picture that is fetched */
+        buf_puts(out, other != NULL ? other : one);
+    }
+    out->failed |= plain.failed;
+    buf_fini(&plain);
+}
+
+static void put_chat(const struct notify_message *m, const char *key, bool is_slack, struct json *j)
+{
+    struct buf text;
+    size_t max = NOTIFY_LISTED;
+    buf_init(&text, 0);
+    write_chat(m, max, is_slack, &text);
+    while (text.len > CHAT_MAX && max > 0) {
+        max /= 2;
+        buf_reset(&text);
+        write_chat(m, max, is_slack, &text);
+    }
+    json_text(j, key, buf_cstr(&text));
+    j->out->failed |= text.failed;
+    buf_fini(&text);
+}
+
+/* ── Alertmanager ── */
+
+static void put_known(struct json *j, const char *key, const char *text)
+{
+    if (text != NULL && text[0] != '\0')
+        json_text(j, key, text);
+}
+
+static void put_time(struct json *j, const char *key, uint64_t wall_us)
+{
+    char time[CLOCK_TEXT_MAX];
+    json_text(j, key, clock_format(wall_us, CLOCK_ISO, time));
+}
+
+/* Severity is part of the name, so to speak: at the end of a trouble nobody knows how bad it was. */
+static const struct alert {
+    const char *name, *severity;
+} instance_failed = {"RollcallInstanceFailed", "warning"}, service_empty = {"RollcallServiceEmpty", "critical"},
+  registry_degraded = {"RollcallDegraded", "warning"};
+
+static void put_alert(const struct notify_message *m, const struct notice *n, uint64_t end_us, struct json *j)
+{
+    const struct alert *alert = n->service == NULL   ? &registry_degraded
+                                : n->subject == NULL ? &service_empty
+                                                     : &instance_failed;
+    bool is_over = n->severity == SEVERITY_INFO;
+    char summary[NOTIFY_SUMMARY_MAX];
+    struct notify_message one = {.notices = n, .n_notices = 1, .n_services = n->service != NULL};
+    one.n_by_kind[n->kind] = 1;
+    json_open(j, NULL, '{');
+    json_open(j, "labels", '{');
+    json_text(j, "alertname", alert->name);
+    json_text(j, "severity", alert->severity);
+    put_known(j, "service", n->service);
+    put_known(j, "instance", n->subject);
+    json_close(j, '}');
+    json_open(j, "annotations", '{');
+    put_known(j, "summary", notify_summary(&one, summary));
+    put_known(j, "description", n->why);
+    put_known(j, "sender", m->sender);
+    json_close(j, '}');
+    if (!is_over || n->since_us != 0)
+        put_time(j, "startsAt", is_over && n->since_us < n->wall_us ? n->since_us : n->wall_us); /* clocks go back */
+    put_time(j, "endsAt", is_over ? n->wall_us : end_us);
+    json_close(j, '}');
+}
+
+static void put_test_alert(const struct notify_message *m, struct json *j)
+{
+    json_open(j, NULL, '{');
+    json_open(j, "labels", '{');
+    json_text(j, "alertname", "RollcallTest");
+    json_text(j, "severity", "info");
+    json_close(j, '}');
+    json_open(j, "annotations", '{');
+    put_known(j, "sender", m->sender);
+    json_close(j, '}');
+    put_time(j, "startsAt", m->wall_us);
+    put_time(j, "endsAt", m->wall_us + TEST_LASTS_US);
+    json_close(j, '}');
+}
+
+static void put_alerts(const struct notify_message *m, const struct config_notify *to, struct json *j)
+{
+    uint64_t lasts_us = to->repeat_ms > 0 ? REPEATS * to->repeat_ms * US_PER_MS : ALERT_LASTS_US;
+    json_open(j, NULL, '[');
+    if (m->is_test)
+        put_test_alert(m, j);
+    for (size_t i = 0; !m->is_test && i < m->n_notices; i++)
+        put_alert(m, &m->notices[i], m->wall_us + lasts_us, j);
+    json_close(j, ']');
+}
+
+void notify_body(const struct notify_message *m, const struct config_notify *to, struct buf *out)
+{
+    struct json j = json_begin(out, false);
+    switch (to->format) {
+    case CONFIG_FORMAT_JSON:
+        notify_message_write(m, out);
+        break;
+    case CONFIG_FORMAT_SLACK:
+        json_open(&j, NULL, '{');
+        put_chat(m, "text", true, &j);
+        json_close(&j, '}');
+        break;
+    case CONFIG_FORMAT_MATRIX:
+        json_open(&j, NULL, '{');
+        json_text(&j, "msgtype", "m.text");
+        json_open(&j, "m.mentions", '{');
+        json_close(&j, '}');
+        put_chat(m, "body", false, &j);
+        json_close(&j, '}');
+        break;
+    case CONFIG_FORMAT_ALERTMANAGER:
+        put_alerts(m, to, &j);
+        break;
+    }
+}

@@ -1,0 +1,92 @@
+/* Writes what is new once a second at most, whatever happens: a chunk is written anew as long as it grows.
+ *
+ * What can go wrong: a line of another version, or one that somebody has edited, is left out. No memory: the next
+ * second tries again. */
+#include "notify/history.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "notify/alert_line.h"
+
+#define WRITE_MS 1000
+#define PREFIX   "history/"
+
+void history_init(struct history *h, struct notices *n, const struct history_hooks *hooks)
+{
+    *h = (struct history){.hooks = *hooks, .notices = n};
+}
+
+void history_kept(struct history *h, const char *key, const void *value, size_t len)
+{
+    uint32_t chunk;
+    bool is_first = true;
+    int end = 0;
+    char line[NOTICE_LINE_MAX];
+    if (sscanf(key, PREFIX "%" SCNu32 "%n", &chunk, &end) != 1 || key[end] != '\0' || chunk < h->chunk || len == 0)
+        return;
+    h->chunk = chunk;
+    h->from = h->saved;
+    for (const char *at = value, *last = at + len; (at = notice_line_next(at, last, line)) != NULL;) {
+        struct notice x;
+        if (!notice_line_read(line, &x) || x.number == 0)
+            continue;
+        notices_restore(h->notices, &x);
+        h->from = is_first ? x.number - 1 : h->from;
+        is_first = false;
+        h->saved = x.number;
+    }
+}
+
+static void keep(struct history *h, uint32_t chunk, const struct buf *value)
+{
+    char key[sizeof(PREFIX) + 10];
+    (void)snprintf(key, sizeof(key), PREFIX "%010" PRIu32, chunk);
+    h->hooks.keep(h->hooks.arg, key, value != NULL ? value->data : NULL, value != NULL ? value->len : 0);
+}
+
+/* Everything of the chunk that grows, as far as it has room. */
+static void write_chunk(struct history *h)
+{
+    const struct notice *x;
+    struct buf value;
+    buf_init(&value, 0);
+    uint64_t number = h->from;
+    while (value.len + NOTICE_LINE_MAX <= HISTORY_CHUNK && (x = notices_after(h->notices, number)) != NULL) {
+        notice_line_write(x, &value);
+        number = x->number;
+    }
+    if (!value.failed) {
+        keep(h, h->chunk, &value);
+        h->saved = number;
+    }
+    if (value.len + NOTICE_LINE_MAX > HISTORY_CHUNK) {
+        h->from = number;
+        h->chunk++;
+        if (h->chunk >= HISTORY_CHUNKS)
+            keep(h, h->chunk - HISTORY_CHUNKS, NULL);
+    }
+    buf_fini(&value);
+}
+
+uint64_t history_turn(struct history *h, const struct core_time *t)
+{
+    if (notices_after(h->notices, h->saved) == NULL)
+        return UINT64_MAX;
+    if (t->mono_ms < h->next_ms)
+        return h->next_ms;
+    h->next_ms = t->mono_ms + WRITE_MS;
+    write_chunk(h);
+    return notices_after(h->notices, h->saved) != NULL ? h->next_ms : UINT64_MAX;
+}
+
+void history_flush(struct history *h)
+{
+    uint64_t before;
+    do {
+        before = h->saved;
+        if (notices_after(h->notices, before) != NULL)
+            write_chunk(h);
+    } while (h->saved > before);
+}

@@ -1,0 +1,320 @@
+/* Who is told, and by which way.
+ *
+ * The happy path: the message is written in the form that the way needs, and the way is taken; its end comes from the
+ * loop, by a timer of 0 s, because what ended must not be freed from within its own callback.
+ *
+ * What can go wrong: all that can with other people's servers and programs; each failure says what it was, and, where
+ * that is known, what would be right. The programs called sendmail mostly gain rights when they start (setuid, setgid),
+ * which no program of a server in the sandbox can: so the way of mail is SMTP, to this host as well, unless the
+ * configuration says otherwise. */
+#include "config.h" /* _GNU_SOURCE */
+#include "notify/io/notifier.h"
+
+#include <errno.h>
+#include <stdarg.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/socket.h>
+#include <sys/un.h>
+#include <sysexits.h>
+#include <syslog.h>
+#include <time.h>
+#include <unistd.h>
+
+#include "base/clock.h"
+#include "base/must.h"
+#include "notify/io/private.h"
+#include "notify/text.h"
+#include "sys/exec_env.h"
+
+#define PROGRAM_MS         30000
+#define PROGRAM_OUTPUT_MAX 65536
+#define SYSLOG_SOCKET      "/dev/log"
+
+static bool is_sendmail(const struct config_notify *c)
+{
+    return c->type == CONFIG_NOTIFY_MAIL && c->command != NULL;
+}
+
+bool notifier_runs_programs(const struct config_notify *c)
+{
+    return c->type == CONFIG_NOTIFY_EXEC || is_sendmail(c);
+}
+
+/* ── deliveries ── */
+
+static void give(struct delivery *d)
+{
+    const struct notifier_result r = {.notifier = d->owner->config->name,
+                                      .message = d->message,
+                                      .code = d->code,
+                                      .retry_after_s = d->retry_after_s,
+                                      .took_ms = (uint32_t)(clock_mono_ms() - d->began_ms),
+                                      .why = d->why,
+                                      .remedy = d->remedy,
+                                      .exchange = buf_cstr(&d->exchange)};
+    d->done(d->arg, &r);
+    d->done = NULL;
+    ev_timer_stop(d->owner->loop, &d->ending);
+    transfer_free(d->transfer);
+    buf_fini(&d->body);
+    buf_fini(&d->exchange);
+}
+
+static void on_ending(struct ev_loop *loop, ev_timer *timer, int revents)
+{
+    give(CONTAINER_OF(timer, struct delivery, ending));
+}
+
+void delivery_end(struct delivery *d, int code, const char *remedy, const char *fmt, ...)
+{
+    va_list args;
+    va_start(args, fmt);
+    (void)vsnprintf(d->why, sizeof(d->why), fmt, args);
+    va_end(args);
+    d->code = code;
+    d->remedy = remedy;
+    ev_timer_start(d->owner->loop, &d->ending);
+}
+
+/* ── programs ── */
+
+/* Those like sendmail repeat what the mail server has said: "server message: 554 5.7.1 spam". */
+static bool is_refused(const struct program_result *end)
+{
+    return (end->status == EX_DATAERR || end->status == EX_UNAVAILABLE) && strstr(end->output, ": 5") != NULL;
+}
+
+static void on_end(void *arg, uint64_t number, const struct program_result *end)
+{
+    struct delivery *d = arg;
+    char text[NOTIFIER_WHY_MAX];
+    bool is_mail = is_sendmail(d->owner->config);
+    buf_puts(&d->exchange, end->output);
+    if (end->status == 0)
+        delivery_end(d, 0, "", "%s", d->owner->program.argv[0]);
+    else
+        delivery_end(d, is_mail && is_refused(end) ? ERR_BADARG : ERR_IO,
+                     is_mail && strstr(end->output, "Permission denied") != NULL
+                         ? "if it gains rights when it starts, it cannot here: without command the mail server of this "
+                           "host gets the mail"
+                         : "",
+                     "%s", program_describe(end, text, sizeof(text)));
+}
+
+static void run_program(struct delivery *d, const struct notify_message *m)
+{
+    struct err e;
+    char **env = program_env_of_message(m);
+    const struct program_job job = {.arg = d,
+                                    .program = &d->owner->program,
+                                    .env = env,
+                                    .input = d->body.data,
+                                    .input_len = d->body.len,
+                                    .timeout_ms = PROGRAM_MS};
+    int rc = env != NULL ? program_start(d->owner->programs, &job, &e)
+                         : err_set(&e, ERR_NOMEM, "%s", err_meaning(ERR_NOMEM));
+    if (rc != 0)
+        delivery_end(d, ERR_IO, "", "%s", e.text);
+    free(env);
+}
+
+/* The command of exec, or one like sendmail: its input is the mail, in which a dot ends nothing. */
+static int make_program(struct notifier *n, struct err *e)
+{
+    const struct config_notify *c = n->config;
+    struct config_script s = {.timeout_ms = PROGRAM_MS, .output_max = PROGRAM_OUTPUT_MAX};
+    struct buf command;
+    buf_init(&command, 0);
+    buf_puts(&command, c->command);
+    if (is_sendmail(c)) {
+        buf_printf(&command, " -i -f %s", n->from);
+        for (size_t i = 0; i < c->n_to; i++)
+            buf_printf(&command, " %s", c->to[i]);
+    }
+    buf_putc(&command, '\0');
+    s.command = (char *)command.data;
+    int rc = command.failed ? err_set(e, ERR_NOMEM, "%s", err_meaning(ERR_NOMEM)) : 0;
+    if (rc == 0)
+        rc = program_init(&n->program, &s, e);
+    buf_fini(&command);
+    if (rc == 0 && program_runner_new(n->loop, on_end, &n->programs) != 0)
+        rc = err_set(e, ERR_NOMEM, "%s", err_meaning(ERR_NOMEM));
+    return rc;
+}
+
+/* ── syslog ── */
+
+/* As the C library writes it, which would wait for a daemon that is stuck. */
+static void put_syslog_head(const struct notify_message *m, struct buf *out)
+{
+    static const int priorities[] = {
+        [SEVERITY_INFO] = LOG_NOTICE, [SEVERITY_WARNING] = LOG_WARNING, [SEVERITY_CRITICAL] = LOG_CRIT};
+    time_t now = (time_t)(m->wall_us / 1000000);
+    struct tm local;
+    char when[32] = "";
+    if (localtime_r(&now, &local) != NULL)
+        (void)strftime(when, sizeof(when), "%b %e %H:%M:%S ", &local);
+    buf_printf(out, "<%d>%srollcalld[%d]: ", LOG_DAEMON | priorities[m->severity], when, (int)getpid());
+}
+
+static void send_syslog(struct delivery *d)
+{
+    const char *path = d->owner->config->server != NULL ? d->owner->config->server : SYSLOG_SOCKET;
+    struct sockaddr_un to = {.sun_family = AF_UNIX};
+    (void)snprintf(to.sun_path, sizeof(to.sun_path), "%s", path);
+    int fd = socket(AF_UNIX, SOCK_DGRAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
+    ssize_t n = fd < 0 ? -1 : sendto(fd, d->body.data, d->body.len, MSG_NOSIGNAL, (struct sockaddr *)&to, sizeof(to));
+    if (n < 0)
+        delivery_end(d, ERR_IO, errno == ENOENT ? "is there a syslog daemon on this host?" : "", "%s: %s", path,
+                     strerror(errno));
+    else
+        delivery_end(d, 0, "", "%s", path);
+    if (fd >= 0)
+        close(fd);
+}
+
+/* ── sending ── */
+
+/* Mail for a program ends its lines as this host does. */
+static void end_lines_for_programs(struct buf *mail)
+{
+    size_t len = 0;
+    for (size_t i = 0; i < mail->len; i++)
+        if (mail->data[i] != '\r')
+            mail->data[len++] = mail->data[i];
+    mail->len = len;
+}
+
+static void write_body(struct delivery *d, const struct notify_message *m)
+{
+    const struct config_notify *c = d->owner->config;
+    const struct notify_mail mail = {.from = d->owner->from, .to = (const char *const *)c->to, .n_to = c->n_to};
+    switch (c->type) {
+    case CONFIG_NOTIFY_MAIL:
+        notify_mail(m, &mail, &d->body);
+        if (is_sendmail(c))
+            end_lines_for_programs(&d->body);
+        break;
+    case CONFIG_NOTIFY_WEBHOOK:
+        notify_body(m, c, &d->body);
+        break;
+    case CONFIG_NOTIFY_EXEC:
+        notify_message_write(m, &d->body);
+        break;
+    case CONFIG_NOTIFY_SYSLOG:
+        put_syslog_head(m, &d->body);
+        notify_line(m, &d->body);
+        break;
+    }
+}
+
+void notifier_send(struct notifier *n, const struct notify_message *m, notifier_done_fn *done, void *arg)
+{
+    struct delivery *d = &n->deliveries[m->is_test];
+    must(d->done == NULL);
+    *d = (struct delivery){.owner = n, .done = done, .arg = arg, .message = m->id, .began_ms = clock_mono_ms()};
+    (void)notify_message_id(m, d->id);
+    buf_init(&d->body, 0);
+    buf_init(&d->exchange, 0);
+    ev_timer_init(&d->ending, on_ending, 0., 0.);
+    write_body(d, m);
+    int rc = d->body.failed ? ERR_NOMEM : 0;
+    if (rc == 0 && n->programs != NULL)
+        run_program(d, m);
+    else if (rc == 0 && n->config->type == CONFIG_NOTIFY_SYSLOG)
+        send_syslog(d);
+    else if (rc == 0)
+        rc = transfer_start(d);
+    if (rc != 0)
+        delivery_end(d, ERR_IO, "", "%s", err_meaning(rc));
+}
+
+bool notifier_is_testing(const struct notifier *n)
+{
+    return n->deliveries[true].done != NULL;
+}
+
+/* ── life ── */
+
+/* Mail servers ask whether the domain of a sender exists. That of who gets it does; and it is the same on all nodes, on
+ * which the mail's id depends. */
+static void choose_from(struct notifier *n)
+{
+    const struct config_notify *c = n->config;
+    const char *domain = c->n_to > 0 ? strrchr(c->to[0], '@') : NULL;
+    (void)snprintf(n->from, sizeof(n->from), "%s%s", c->from != NULL ? c->from : "rollcall",
+                   c->from == NULL && domain != NULL ? domain : "");
+}
+
+bool notifier_asks_system(const struct config_notify *c)
+{
+    return c->ca_file == NULL &&
+           (c->type == CONFIG_NOTIFY_MAIL ? c->command == NULL && c->has_tls
+                                          : c->type == CONFIG_NOTIFY_WEBHOOK && strncmp(c->url, "https:", 6) == 0);
+}
+
+static bool is_equal(const char *a, const char *b)
+{
+    return a == b || (a != NULL && b != NULL && strcmp(a, b) == 0);
+}
+
+bool notifier_is_same(const struct config_notify *a, const struct config_notify *b)
+{
+    size_t i = 0;
+    while (i < a->n_to && i < b->n_to && strcmp(a->to[i], b->to[i]) == 0)
+        i++;
+    return i == a->n_to && i == b->n_to && a->type == b->type && a->format == b->format && a->has_tls == b->has_tls &&
+           is_equal(a->url, b->url) && is_equal(a->server, b->server) && is_equal(a->command, b->command) &&
+           is_equal(a->from, b->from) && is_equal(a->user, b->user) && is_equal(a->password, b->password) &&
+           is_equal(a->secret, b->secret) && is_equal(a->ca_file, b->ca_file);
+}
+
+void notifier_reconfigure(struct notifier *n, const struct config_notify *c)
+{
+    n->config = c;
+}
+
+const struct config_notify *notifier_config(const struct notifier *n)
+{
+    return n->config;
+}
+
+int notifier_new(struct ev_loop *loop, const struct config_notify *c, struct tls *system, struct notifier **out,
+                 struct err *e)
+{
+    struct notifier *n = calloc(1, sizeof(*n));
+    if (n == NULL)
+        return err_set(e, ERR_NOMEM, "%s", err_meaning(ERR_NOMEM));
+    *n = (struct notifier){.loop = loop, .config = c, .system = system};
+    choose_from(n);
+    int rc = 0;
+    if (notifier_runs_programs(c))
+        rc = make_program(n, e);
+    else if (c->ca_file != NULL)
+        rc = tls_new(&(struct tls_files){.ca = c->ca_file}, &n->trust, e);
+    if (rc != 0) {
+        notifier_free(n);
+        return rc;
+    }
+    *out = n;
+    return 0;
+}
+
+void notifier_free(struct notifier *n)
+{
+    if (n == NULL)
+        return;
+    for (struct delivery *d = n->deliveries; d < n->deliveries + 2; d++) {
+        if (d->done == NULL)
+            continue;
+        if (!ev_is_active(&d->ending))
+            delivery_end(d, ERR_IO, "", "given up: the server ends, or reads its configuration anew");
+        give(d);
+    }
+    program_runner_free(n->programs);
+    program_fini(&n->program);
+    tls_free(n->trust);
+    free(n);
+}

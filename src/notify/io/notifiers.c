@@ -1,0 +1,148 @@
+/* The notifiers of the configuration.
+ *
+ * What can go wrong: a reload comes while a message is on its way. It goes on, if its section still leads to the same
+ * place: nobody is told twice. */
+#include "config.h" /* _GNU_SOURCE */
+
+#include "notify/io/notifiers.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/clock.h"
+#include "daemon/server.h"
+
+struct notifiers {
+    struct notifiers_parts parts;
+    struct tls *system;    /* owned; NULL: nobody has needed it yet */
+    struct notifier **all; /* owned, `n`; NULL: it has moved */
+    size_t n;
+};
+
+static struct notifier **find(const struct notifiers *n, const char *name)
+{
+    for (size_t i = 0; i < n->n; i++)
+        if (n->all[i] != NULL && strcmp(notifier_config(n->all[i])->name, name) == 0)
+            return &n->all[i];
+    return NULL;
+}
+
+void notifiers_send(struct notifiers *n, const char *name, const struct notify_message *m)
+{
+    notifier_send(*find(n, name), m, n->parts.sent, n->parts.arg);
+}
+
+/* ── samples ── */
+
+struct test {
+    struct control *control;
+    uint64_t request;
+};
+
+static void write_test(struct resp_writer *w, const void *arg)
+{
+    command_write_test(w, arg);
+}
+
+static void on_tested(void *arg, const struct notifier_result *r)
+{
+    struct test *t = arg;
+    const struct command_test result = {.name = r->notifier,
+                                        .is_delivered = r->code == 0,
+                                        .took_ms = r->took_ms,
+                                        .why = r->why,
+                                        .remedy = r->remedy,
+                                        .exchange = r->exchange};
+    control_answer(t->control, t->request, write_test, &result);
+    free(t);
+}
+
+static void write_error(struct resp_writer *w, const void *arg)
+{
+    const struct err *e = arg;
+    resp_error(w, err_word(e->code), e->text);
+}
+
+void notifiers_test(struct notifiers *n, const char *name, struct control *control, uint64_t request)
+{
+    struct notifier **to = find(n, name);
+    const struct notify_message m = {.id = server_random(),
+                                     .notifier = name,
+                                     .sender = n->parts.sender,
+                                     .wall_us = clock_wall_us(),
+                                     .is_test = true};
+    struct err e;
+    struct test *t = malloc(sizeof(*t));
+    int rc = to == NULL                 ? err_set(&e, ERR_BADARG, "there is no section [notify %.63s]", name)
+             : notifier_is_testing(*to) ? err_set(&e, ERR_LIMIT, "a sample for %s is on its way already", name)
+             : t == NULL                ? err_set(&e, ERR_NOMEM, "%s", err_meaning(ERR_NOMEM))
+                                        : 0;
+    if (rc != 0) {
+        control_answer(control, request, write_error, &e);
+        free(t);
+        return;
+    }
+    *t = (struct test){.control = control, .request = request};
+    notifier_send(*to, &m, on_tested, t);
+}
+
+/* ── life ── */
+
+static void free_all(struct notifier **all, size_t n)
+{
+    for (size_t i = 0; i < n; i++)
+        notifier_free(all[i]);
+    free(all);
+}
+
+static int make(struct notifiers *n, const struct config_notify *c, struct notifier **out, struct err *e)
+{
+    int rc = n->system == NULL && notifier_asks_system(c) ? tls_new(&(struct tls_files){.ca = NULL}, &n->system, e) : 0;
+    return rc == 0 ? notifier_new(n->parts.loop, c, n->system, out, e) : rc;
+}
+
+int notifiers_configure(struct notifiers *n, const struct config *c, struct err *e)
+{
+    struct notifier **next = calloc(c->n_notify + 1, sizeof(struct notifier *)), **old;
+    int rc = next != NULL ? 0 : err_set(e, ERR_NOMEM, "%s", err_meaning(ERR_NOMEM));
+    for (size_t i = 0; rc == 0 && i < c->n_notify; i++) {
+        old = find(n, c->notify[i].name);
+        if (old == NULL || !notifier_is_same(&c->notify[i], notifier_config(*old)))
+            rc = make(n, &c->notify[i], &next[i], e);
+    }
+    if (rc != 0) {
+        free_all(next, next != NULL ? c->n_notify : 0);
+        return rc;
+    }
+    for (size_t i = 0; i < c->n_notify; i++) {
+        if (next[i] == NULL) {
+            old = find(n, c->notify[i].name);
+            next[i] = *old;
+            *old = NULL;
+            notifier_reconfigure(next[i], &c->notify[i]);
+        }
+    }
+    free_all(n->all, n->n);
+    n->all = next;
+    n->n = c->n_notify;
+    return 0;
+}
+
+int notifiers_new(const struct notifiers_parts *p, struct notifiers **out)
+{
+    struct notifiers *n = calloc(1, sizeof(*n));
+    if (n == NULL)
+        return ERR_NOMEM;
+    n->parts = *p;
+    *out = n;
+    return 0;
+}
+
+void notifiers_free(struct notifiers *n)
+{
+    if (n == NULL)
+        return;
+    free_all(n->all, n->n);
+    tls_free(n->system);
+    free(n);
+}

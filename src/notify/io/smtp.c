@@ -1,0 +1,189 @@
+/* Mail, after the login: a question and a reply at a time, RFC 5321 section 3.3.
+ *
+ * The happy path: MAIL, RCPT for each recipient, DATA, the message, and the server's word that it has it; then QUIT, to
+ * which no reply is awaited.
+ *
+ * What can go wrong: a server says no, to a recipient or to all of it; it is silent, or says too much. libcurl could
+ * send the mail, too, but waits within its own function until the server has looked the message over: for seconds, or
+ * minutes. Here nobody waits. */
+#include "config.h" /* _GNU_SOURCE */
+
+#include <stdio.h>
+#include <string.h>
+
+#include "notify/io/transfer.h"
+
+#define MAIL_S      120.  /* a server that looks for spam first takes its time; who gives up too early sends it twice */
+#define REPLIES_MAX 65536 /* bytes */
+
+static void end(struct transfer *t, CURLcode code);
+
+/* ── saying ── */
+
+static void watch(struct transfer *t, int events)
+{
+    struct ev_loop *loop = t->delivery->owner->loop;
+    ev_io_stop(loop, &t->smtp.io);
+    ev_io_set(&t->smtp.io, t->smtp.io.fd, events);
+    ev_io_start(loop, &t->smtp.io);
+}
+
+static void send_rest(struct transfer *t)
+{
+    struct smtp *s = &t->smtp;
+    CURLcode code = s->out.failed ? CURLE_OUT_OF_MEMORY : CURLE_OK;
+    while (code == CURLE_OK && s->sent < s->out.len) {
+        size_t n = 0;
+        code = curl_easy_send(t->easy, s->out.data + s->sent, s->out.len - s->sent, &n);
+        s->sent += n;
+    }
+    if (code == CURLE_OK || code == CURLE_AGAIN)
+        watch(t, code == CURLE_OK ? EV_READ : EV_READ | EV_WRITE);
+    else
+        end(t, code);
+}
+
+static void say(struct transfer *t, const char *command, const char *address)
+{
+    struct smtp *s = &t->smtp;
+    buf_reset(&s->out);
+    s->sent = 0;
+    buf_printf(&s->out, address != NULL ? "%s:<%s>\r\n" : "%s\r\n", command, address);
+    if (!s->out.failed)
+        (void)transfer_on_said(t->easy, CURLINFO_HEADER_OUT, (char *)s->out.data, s->out.len, t);
+    send_rest(t);
+}
+
+/* A line that begins with a dot gets another one, section 4.5.2. */
+static void say_message(struct transfer *t)
+{
+    const struct buf *body = &t->delivery->body;
+    struct smtp *s = &t->smtp;
+    buf_reset(&s->out);
+    s->sent = 0;
+    for (size_t at = 0, len; at < body->len; at += len) {
+        const uint8_t *line = body->data + at, *end = memchr(line, '\n', body->len - at);
+        len = end != NULL ? (size_t)(end - line) + 1 : body->len - at;
+        if (line[0] == '.')
+            buf_putc(&s->out, '.');
+        buf_append(&s->out, line, len);
+    }
+    buf_puts(&s->out, ".\r\n");
+    (void)transfer_on_said(t->easy, CURLINFO_DATA_OUT, (char *)s->out.data, s->out.len, t);
+    send_rest(t);
+}
+
+/* ── listening ── */
+
+/* One that is refused does not keep the mail from the others: transfer_on_said has noted it. */
+static void ask_next(struct transfer *t)
+{
+    const struct config_notify *c = t->delivery->owner->config;
+    struct smtp *s = &t->smtp;
+    if (s->next_to < c->n_to) {
+        s->step = SMTP_TO;
+        say(t, "RCPT TO", c->to[s->next_to++]);
+    } else if (s->n_taken > 0) {
+        s->step = SMTP_DATA;
+        t->refusal[0] = '\0'; /* that of a recipient is no reason why the rest fails */
+        say(t, "DATA", NULL);
+    } else {
+        end(t, CURLE_SEND_ERROR);
+    }
+}
+
+/* `kind`: the first digit, section 4.2.1. */
+static void follow(struct transfer *t, char kind)
+{
+    struct smtp *s = &t->smtp;
+    s->n_taken += s->step == SMTP_TO && kind == '2';
+    if (s->step == SMTP_TO || (s->step == SMTP_FROM && kind == '2')) {
+        ask_next(t);
+    } else if (s->step == SMTP_DATA && kind == '3') {
+        s->step = SMTP_MESSAGE;
+        say_message(t);
+    } else {
+        (void)snprintf(t->error, sizeof(t->error), "it says what nobody expects");
+        end(t, s->step == SMTP_MESSAGE && kind == '2' ? CURLE_OK : CURLE_SEND_ERROR);
+    }
+}
+
+/* The lines that are whole; of a reply in several the last one has no hyphen behind its number. */
+static void take_lines(struct transfer *t)
+{
+    struct buf *in = &t->smtp.in;
+    const uint8_t *end;
+    while (ev_is_active(&t->smtp.io) && in->len > 0 && (end = memchr(in->data, '\n', in->len)) != NULL) {
+        size_t len = (size_t)(end - in->data) + 1;
+        char kind = (char)in->data[0];
+        bool is_last = len < 5 || in->data[3] != '-';
+        (void)transfer_on_said(t->easy, CURLINFO_HEADER_IN, (char *)in->data, len, t);
+        buf_consume(in, len);
+        if (is_last)
+            follow(t, kind);
+    }
+}
+
+static void on_io(struct ev_loop *loop, ev_io *io, int events)
+{
+    struct transfer *t = io->data;
+    char some[1024];
+    size_t n = 0;
+    CURLcode code;
+    if ((events & EV_WRITE) != 0)
+        send_rest(t);
+    while (ev_is_active(io) && (code = curl_easy_recv(t->easy, some, sizeof(some), &n)) != CURLE_AGAIN) {
+        t->received += n;
+        buf_append(&t->smtp.in, some, n);
+        if (code != CURLE_OK || n == 0 || t->received > REPLIES_MAX || t->smtp.in.failed) {
+            (void)snprintf(t->error, sizeof(t->error), "%s",
+                           n == 0 ? "it has closed the connection" : "it says too much");
+            end(t, CURLE_RECV_ERROR);
+        } else {
+            take_lines(t);
+        }
+    }
+}
+
+static void on_late(struct ev_loop *loop, ev_timer *timer, int events)
+{
+    struct transfer *t = timer->data;
+    (void)snprintf(t->error, sizeof(t->error), "no answer in time");
+    end(t, CURLE_OPERATION_TIMEDOUT);
+}
+
+/* ── its beginning and end ── */
+
+void smtp_stop(struct transfer *t)
+{
+    struct ev_loop *loop = t->delivery->owner->loop;
+    ev_io_stop(loop, &t->smtp.io);
+    ev_timer_stop(loop, &t->smtp.patience);
+}
+
+static void end(struct transfer *t, CURLcode code)
+{
+    static const char quit[] = "QUIT\r\n";
+    size_t n;
+    smtp_stop(t);
+    if (curl_easy_send(t->easy, quit, sizeof(quit) - 1, &n) == CURLE_OK)
+        (void)transfer_on_said(t->easy, CURLINFO_HEADER_OUT, (char *)(uintptr_t)quit, sizeof(quit) - 1, t);
+    transfer_end_mail(t, code);
+}
+
+void smtp_begin(struct transfer *t)
+{
+    struct smtp *s = &t->smtp;
+    curl_socket_t fd = CURL_SOCKET_BAD;
+    (void)curl_easy_getinfo(t->easy, CURLINFO_ACTIVESOCKET, &fd);
+    (void)curl_easy_setopt(t->easy, CURLOPT_VERBOSE, 0L); /* what is said is noted here */
+    if (fd == CURL_SOCKET_BAD) {
+        transfer_end_mail(t, CURLE_RECV_ERROR);
+        return;
+    }
+    ev_io_init(&s->io, on_io, fd, EV_READ);
+    ev_timer_init(&s->patience, on_late, MAIL_S, 0.);
+    s->io.data = s->patience.data = t;
+    ev_timer_start(t->delivery->owner->loop, &s->patience);
+    say(t, "MAIL FROM", t->delivery->owner->from);
+}

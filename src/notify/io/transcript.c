@@ -1,0 +1,205 @@
+/* What is said between a notifier and the servers of others: kept as text for whoever tries a notifier and finds that
+ * it does not work, and followed, because a mail server says why in its replies.
+ *
+ * Secrets: the text has neither passwords, nor the path of a webhook, which is all that some rooms need to let anybody
+ * in. Servers repeat such things in their errors, so they are looked for in all of it, at the end. */
+#include "config.h" /* _GNU_SOURCE */
+
+#include <openssl/evp.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <strings.h>
+#include <sys/socket.h>
+
+#include "notify/io/transfer.h"
+
+#define EXCHANGE_MAX 16384 /* bytes of it that are kept */
+#define ANSWER_MAX   4096  /* longer than a secret: half of one would not be found */
+#define SECRET_MIN   4     /* characters; less would be found anywhere */
+#define HIDDEN       "(hidden)"
+
+void transfer_stop_reading(const struct transfer *t)
+{
+    for (int i = 0; i < SOCKETS_MAX; i++)
+        if (t->sockets[i] >= 0)
+            shutdown(t->sockets[i], SHUT_RD);
+}
+
+/* ── what was said ── */
+
+/* Where the name of the header ends that has the password; NULL: it is not there. */
+static const char *find_login(const char *line, size_t len)
+{
+    static const char login[] = "authorization";
+    for (size_t i = 0; i + sizeof(login) - 1 < len; i++)
+        if (strncasecmp(line + i, login, sizeof(login) - 1) == 0)
+            return line + i + sizeof(login) - 1;
+    return NULL;
+}
+
+/* One line of what was sent ('>'), received ('<') or done ('*'). */
+static void note(struct transfer *t, char mark, const char *line, size_t len)
+{
+    struct buf *out = &t->delivery->exchange;
+    const char *login = find_login(line, len);
+    if (out->len + len > EXCHANGE_MAX)
+        return;
+    if (login != NULL) {
+        buf_printf(out, "%c %.*s: " HIDDEN "\n", mark, (int)(login - line), line);
+        return;
+    }
+    buf_printf(out, "%c ", mark);
+    for (size_t i = 0; i < len; i++)
+        buf_putc(out, (unsigned char)line[i] < ' ' || line[i] == 0x7f ? ' ' : line[i]);
+    buf_putc(out, '\n');
+}
+
+static void keep(char to[REPLY_MAX], const char *line, size_t len)
+{
+    (void)snprintf(to, REPLY_MAX, "%.*s", (int)len, line);
+}
+
+/* "550 5.1.1 no such user", to RCPT; of several lines the first one says most */
+static void refuse(struct transfer *t)
+{
+    const struct config_notify *c = t->delivery->owner->config;
+    const char *address = t->said + strlen("RCPT TO:<");
+    size_t len = strcspn(address, ">");
+    for (size_t i = 0; i < c->n_to; i++) {
+        if ((t->refused & UINT32_C(1) << i) == 0 && strlen(c->to[i]) == len && memcmp(c->to[i], address, len) == 0) {
+            t->refused |= UINT32_C(1) << i;
+            buf_printf(&t->refusals, "%s%s (%s)", t->refusals.len > 0 ? ", " : "", c->to[i], t->refusal);
+        }
+    }
+}
+
+/* Follows the dialogue with a mail server. */
+static void follow_reply(struct transfer *t, const char *line, size_t len)
+{
+    t->is_logging_in = t->is_logging_in && len >= 3 && memcmp(line, "334", 3) == 0;
+    if (len < 3 || (line[0] != '4' && line[0] != '5'))
+        return;
+    keep(t->refusal, line, len);
+    if (strncmp(t->said, "RCPT TO:<", 9) == 0)
+        refuse(t);
+}
+
+static void note_line(struct transfer *t, curl_infotype type, const char *line, size_t len)
+{
+    bool is_mail = t->delivery->owner->config->type == CONFIG_NOTIFY_MAIL;
+    if (type == CURLINFO_TEXT) {
+        note(t, '*', line, len);
+    } else if (type == CURLINFO_HEADER_OUT && is_mail && (t->is_logging_in || strncasecmp(line, "AUTH ", 5) == 0)) {
+        t->is_logging_in = true;
+        note(t, '>', "AUTH " HIDDEN, strlen("AUTH " HIDDEN));
+    } else if (type == CURLINFO_HEADER_OUT) {
+        note(t, '>', line, len);
+        if (is_mail && len >= 4 && memcmp(line, "QUIT", 4) == 0)
+            transfer_stop_reading(t);
+        else
+            keep(t->said, line, len);
+    } else {
+        note(t, '<', line, len);
+        if (is_mail)
+            follow_reply(t, line, len);
+    }
+}
+
+int transfer_on_said(CURL *easy, curl_infotype type, char *data, size_t len, void *arg)
+{
+    struct transfer *t = arg;
+    char text[48];
+    if (type == CURLINFO_DATA_OUT) {
+        note(t, '>', text, (size_t)snprintf(text, sizeof(text), "(%zu bytes of the message)", len));
+        return 0;
+    }
+    while (len > 0 && (type == CURLINFO_TEXT || type == CURLINFO_HEADER_IN || type == CURLINFO_HEADER_OUT ||
+                       type == CURLINFO_DATA_IN)) {
+        const char *end = memchr(data, '\n', len);
+        size_t whole = end != NULL ? (size_t)(end - data) + 1 : len, shown = whole;
+        while (shown > 0 && (data[shown - 1] == '\n' || data[shown - 1] == '\r'))
+            shown--;
+        if (shown > 0)
+            note_line(t, type, data, shown);
+        data += whole;
+        len -= whole;
+    }
+    return 0;
+}
+
+void transfer_on_answer(struct transfer *t, const char *data, size_t len)
+{
+    size_t room = ANSWER_MAX - t->answer.len;
+    buf_append(&t->answer, data, len < room ? len : room);
+}
+
+/* A page for browsers says it much later. */
+static void keep_answer(struct transfer *t)
+{
+    const char *text = buf_cstr(&t->answer);
+    size_t len = strcspn(text, "\r\n");
+    if (len > 0 && text[0] != '<' && find_login(text, len) == NULL)
+        keep(t->refusal, text, len);
+}
+
+/* In place: what replaces it is no longer. */
+static void hide_in(char *text, size_t text_len, const char *secret, size_t len)
+{
+    char *at = text;
+    while (text_len > 0 && (at = memmem(at, text_len - (size_t)(at - text), secret, len)) != NULL) {
+        memset(at, '*', len);
+        at += len;
+    }
+}
+
+static void hide(struct transfer *t, const char *secret, size_t len)
+{
+    struct buf *exchange = &t->delivery->exchange;
+    if (len < SECRET_MIN)
+        return;
+    hide_in((char *)exchange->data, exchange->len, secret, len);
+    hide_in((char *)t->answer.data, t->answer.len, secret, len);
+    hide_in(t->refusal, strlen(t->refusal), secret, len);
+    hide_in(t->error, strlen(t->error), secret, len);
+}
+
+static void hide_text(struct transfer *t, const char *secret)
+{
+    if (secret != NULL)
+        hide(t, secret, strlen(secret));
+}
+
+/* As HTTP has it, which is as good as the password; a server may repeat it. Malloced; NULL: no memory. */
+static char *basic_login(const char *user, const char *password)
+{
+    struct buf plain;
+    buf_init(&plain, 0);
+    buf_printf(&plain, "%s:%s", user, password);
+    unsigned char *coded = plain.failed ? NULL : malloc(plain.len / 3 * 4 + 5);
+    if (coded != NULL)
+        (void)EVP_EncodeBlock(coded, plain.data, (int)plain.len);
+    buf_fini(&plain);
+    return (char *)coded;
+}
+
+/* Without its first character, and as libcurl sends it. */
+static void hide_path(struct transfer *t, const char *url)
+{
+    const char *path = strpbrk(strstr(url, "://") + 3, "/?#");
+    if (path != NULL)
+        hide(t, path + 1, strcspn(path + 1, "#"));
+}
+
+void transfer_hide_secrets(struct transfer *t)
+{
+    const struct config_notify *c = t->delivery->owner->config;
+    char *login = c->user != NULL && c->password != NULL ? basic_login(c->user, c->password) : NULL;
+    hide_text(t, login);
+    free(login);
+    hide_text(t, c->password);
+    hide_text(t, c->secret);
+    if (c->type == CONFIG_NOTIFY_WEBHOOK)
+        hide_path(t, c->url);
+    keep_answer(t);
+}

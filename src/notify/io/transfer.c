@@ -1,0 +1,363 @@
+/* Mail to a server, and webhooks, by libcurl.
+ *
+ * The happy path: each delivery has a small loop of libcurl's own, on ours; transcript.c listens. For mail libcurl
+ * connects, secures the connection and logs in, and smtp.c goes on.
+ *
+ * What can go wrong: all of it belongs to others. A mail server says why in its replies, so the last refusal is part of
+ * the error. One recipient that is refused does not keep the mail from the others.
+ *
+ * Nobody may wait here. When libcurl closes a connection that failed before the login it says QUIT and waits for the
+ * answer, up to two minutes: so the socket is closed for reading by then, and there is nothing to wait for.
+ * Certificates that are trusted are read once (net/tls.h): libcurl would read all of them for each loop, 14 ms. */
+#include "config.h" /* _GNU_SOURCE */
+
+#include <curl/curl.h>
+#include <errno.h>
+#include <openssl/evp.h>
+#include <openssl/hmac.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/socket.h>
+#include <unistd.h>
+
+#include "net/curl_loop.h"
+#include "net/dial.h"
+#include "notify/io/transfer.h"
+
+#define TIMEOUT_MS  30000L /* for mail until the login */
+#define CONNECT_MS  20000L /* for mail with the greeting */
+#define SECURE_PORT ":465" /* RFC 8314 section 7.3 */
+#define WAIT_MAX_S  600    /* that a server may ask for: nobody is silenced for a day by a proxy */
+#define BODY_MAX    65536  /* bytes of an answer that are read */
+
+/* ── the end ── */
+
+/* "hooks.example.com" */
+static void host_of(const struct config_notify *c, char out[CONFIG_HOST_MAX + 1])
+{
+    const char *at = c->type == CONFIG_NOTIFY_WEBHOOK ? c->url : c->server != NULL ? c->server : "localhost";
+    const char *scheme = strstr(at, "://");
+    at = scheme != NULL ? scheme + 3 : at;
+    size_t len = strcspn(at, "/?#");
+    (void)snprintf(out, CONFIG_HOST_MAX + 1, "%.*s", (int)len, at);
+}
+
+static const char *remedy_of(const struct transfer *t, CURLcode code)
+{
+    static const char firewall[] = "does it listen there, and does a firewall let this host through?";
+    bool is_mail = t->delivery->owner->config->type == CONFIG_NOTIFY_MAIL;
+    double connected_s = 0.;
+    switch (code) {
+    case CURLE_USE_SSL_FAILED:
+        return "it offers no STARTTLS: server = smtps://..., or tls = no if nobody can listen on the way there";
+    case CURLE_PEER_FAILED_VERIFICATION:
+    case CURLE_SSL_CACERT_BADFILE:
+        return "ca_file names who has signed its certificate; the name in it must be the one that is configured";
+    case CURLE_LOGIN_DENIED:
+        return "user and password, or password_file, are not what it knows";
+    case CURLE_COULDNT_RESOLVE_HOST:
+        return "is the name right?";
+    case CURLE_COULDNT_CONNECT:
+        return firewall;
+    case CURLE_SSL_CONNECT_ERROR:
+        return "if it speaks no TLS there, it wants smtp:// or http://";
+    case CURLE_OPERATION_TIMEDOUT:
+        curl_easy_getinfo(t->easy, CURLINFO_CONNECT_TIME, &connected_s);
+        return connected_s == 0.               ? firewall
+               : is_mail && t->said[0] == '\0' ? "if it speaks TLS from the beginning, it wants smtps://"
+                                               : "";
+    default:
+        return strncmp(t->refusal, "530", 3) == 0 ? "it wants a login: user and password, or password_file" : "";
+    }
+}
+
+/* A mail server that says no to this mail will do so again; all else may be mended meanwhile. */
+static void end_failed(struct transfer *t, CURLcode code)
+{
+    char host[CONFIG_HOST_MAX + 1];
+    const char *why = t->error[0] != '\0' ? t->error : curl_easy_strerror(code);
+    long os_errno = 0;
+    if (code == CURLE_COULDNT_CONNECT && curl_easy_getinfo(t->easy, CURLINFO_OS_ERRNO, &os_errno) == CURLE_OK &&
+        os_errno != 0)
+        why = dial_reason((int)os_errno);
+    bool is_about_mail = strncmp(t->said, "RCPT", 4) == 0 || strncmp(t->said, "DATA", 4) == 0;
+    bool is_final = t->refusal[0] == '5' && is_about_mail && strncmp(t->refusal, "530", 3) != 0;
+    host_of(t->delivery->owner->config, host);
+    if (t->refused != 0 && (size_t)__builtin_popcount(t->refused) == t->delivery->owner->config->n_to)
+        delivery_end(t->delivery, is_final ? ERR_BADARG : ERR_IO, remedy_of(t, code), "%s takes nothing for %s", host,
+                     buf_cstr(&t->refusals));
+    else
+        delivery_end(t->delivery, is_final ? ERR_BADARG : ERR_IO, remedy_of(t, code), "%s: %s", host,
+                     t->refusal[0] != '\0' ? t->refusal : why);
+}
+
+static void end_delivered(struct transfer *t)
+{
+    const struct config_notify *c = t->delivery->owner->config;
+    struct buf to;
+    buf_init(&to, 0);
+    for (size_t i = 0; i < c->n_to; i++)
+        if ((t->refused & UINT32_C(1) << i) == 0)
+            buf_printf(&to, "%s%s", to.len > 0 ? ", " : "", c->to[i]);
+    delivery_end(t->delivery, 0, t->refused != 0 ? "is the address right?" : "", "%s%s%s", buf_cstr(&to),
+                 t->refused != 0 ? "; but not to " : "", buf_cstr(&t->refusals));
+    buf_fini(&to);
+}
+
+static void end_webhook(struct transfer *t)
+{
+    struct delivery *d = t->delivery;
+    char host[CONFIG_HOST_MAX + 1];
+    long status = 0;
+    curl_off_t wait_s = 0;
+    host_of(d->owner->config, host);
+    curl_easy_getinfo(t->easy, CURLINFO_RESPONSE_CODE, &status);
+    curl_easy_getinfo(t->easy, CURLINFO_RETRY_AFTER, &wait_s);
+    wait_s = wait_s < WAIT_MAX_S ? wait_s : WAIT_MAX_S;
+    d->retry_after_s = wait_s > 0 ? (uint32_t)wait_s : 0; /* a date that is over makes it negative */
+    const char *colon = t->refusal[0] != '\0' ? ": " : "";
+    if (status >= 200 && status < 300)
+        delivery_end(d, 0, "", "%s", host);
+    else if (status == 400 || status == 413 || status == 415 || status == 422)
+        delivery_end(d, ERR_BADARG, "does it expect another format?", "%s: HTTP %ld%s%s", host, status, colon,
+                     t->refusal);
+    else
+        delivery_end(d, ERR_IO,
+                     status == 401 || status == 403  ? "it wants another user, password or secret"
+                     : status == 404                 ? "url should name another path"
+                     : status >= 300 && status < 400 ? "url should name where this leads to"
+                                                     : "",
+                     "%s: HTTP %ld%s%s", host, status, colon, t->refusal);
+}
+
+static void on_done(void *arg, CURL *easy, CURLcode code)
+{
+    struct transfer *t = arg;
+    t->is_running = false;
+    transfer_hide_secrets(t);
+    bool is_cut = code == CURLE_WRITE_ERROR && t->received > BODY_MAX; /* the status has come */
+    if (code != CURLE_OK && !is_cut)
+        end_failed(t, code);
+    else
+        end_webhook(t);
+}
+
+void transfer_end_mail(struct transfer *t, CURLcode code)
+{
+    transfer_hide_secrets(t);
+    if (code != CURLE_OK)
+        end_failed(t, code);
+    else
+        end_delivered(t);
+}
+
+static void on_connected(void *arg, CURL *easy, CURLcode code)
+{
+    if (code != CURLE_OK)
+        transfer_end_mail(arg, code);
+    else
+        smtp_begin(arg);
+}
+
+void transfer_free(struct transfer *t)
+{
+    if (t == NULL)
+        return;
+    smtp_stop(t);
+    transfer_stop_reading(t);
+    if (t->is_running)
+        curl_loop_remove(t->loop, t->easy);
+    curl_easy_cleanup(t->easy);
+    curl_loop_free(t->loop);
+    curl_slist_free_all(t->headers);
+    buf_fini(&t->smtp.out);
+    buf_fini(&t->smtp.in);
+    buf_fini(&t->refusals);
+    buf_fini(&t->answer);
+    free(t);
+}
+
+/* ── the beginning ── */
+
+static curl_socket_t open_socket(void *arg, curlsocktype purpose, struct curl_sockaddr *at)
+{
+    struct transfer *t = arg;
+    int i = 0;
+    while (i < SOCKETS_MAX && t->sockets[i] >= 0)
+        i++;
+    if (i == SOCKETS_MAX)
+        return CURL_SOCKET_BAD;
+    t->sockets[i] = socket(at->family, at->socktype | SOCK_CLOEXEC, at->protocol);
+    return t->sockets[i];
+}
+
+static int close_socket(void *arg, curl_socket_t fd)
+{
+    struct transfer *t = arg;
+    for (int i = 0; i < SOCKETS_MAX; i++)
+        if (t->sockets[i] == fd)
+            t->sockets[i] = -1;
+    return close(fd);
+}
+
+static size_t take_body(char *data, size_t size, size_t n, void *arg)
+{
+    struct transfer *t = arg;
+    transfer_on_answer(t, data, size * n);
+    t->received += size * n;
+    return t->received > BODY_MAX ? 0 : size * n; /* it is in the exchange */
+}
+
+static CURLcode lend_trust(CURL *easy, void *ctx, void *arg)
+{
+    tls_lend_trust(arg, ctx);
+    return CURLE_OK;
+}
+
+static bool set_common(struct transfer *t)
+{
+    CURL *e = t->easy;
+    const struct notifier *n = t->delivery->owner;
+    return curl_easy_setopt(e, CURLOPT_ERRORBUFFER, t->error) == CURLE_OK &&
+           curl_easy_setopt(e, CURLOPT_VERBOSE, 1L) == CURLE_OK &&
+           curl_easy_setopt(e, CURLOPT_DEBUGFUNCTION, transfer_on_said) == CURLE_OK &&
+           curl_easy_setopt(e, CURLOPT_DEBUGDATA, t) == CURLE_OK &&
+           curl_easy_setopt(e, CURLOPT_WRITEFUNCTION, take_body) == CURLE_OK &&
+           curl_easy_setopt(e, CURLOPT_WRITEDATA, t) == CURLE_OK &&
+           curl_easy_setopt(e, CURLOPT_OPENSOCKETFUNCTION, open_socket) == CURLE_OK &&
+           curl_easy_setopt(e, CURLOPT_OPENSOCKETDATA, t) == CURLE_OK &&
+           curl_easy_setopt(e, CURLOPT_CLOSESOCKETFUNCTION, close_socket) == CURLE_OK &&
+           curl_easy_setopt(e, CURLOPT_CLOSESOCKETDATA, t) == CURLE_OK &&
+           curl_easy_setopt(e, CURLOPT_NOSIGNAL, 1L) == CURLE_OK &&
+           curl_easy_setopt(e, CURLOPT_QUICK_EXIT, 1L) == CURLE_OK && /* as for probes: no wait for a look-up */
+           curl_easy_setopt(e, CURLOPT_PROXY, "") == CURLE_OK &&
+           curl_easy_setopt(e, CURLOPT_CAINFO, NULL) == CURLE_OK &&
+           curl_easy_setopt(e, CURLOPT_CAPATH, NULL) == CURLE_OK &&
+           curl_easy_setopt(e, CURLOPT_SSL_CTX_FUNCTION, lend_trust) == CURLE_OK &&
+           curl_easy_setopt(e, CURLOPT_SSL_CTX_DATA, n->trust != NULL ? n->trust : n->system) == CURLE_OK &&
+           curl_easy_setopt(e, CURLOPT_CONNECTTIMEOUT_MS, CONNECT_MS) == CURLE_OK &&
+           curl_easy_setopt(e, CURLOPT_TIMEOUT_MS, TIMEOUT_MS) == CURLE_OK;
+}
+
+/* A server on this host: nobody is in between, and its certificate is seldom one for "localhost". */
+static bool is_this_host(const char *host)
+{
+    return strncmp(host, "127.", 4) == 0 || strncmp(host, "[::1]", 5) == 0 ||
+           (strncmp(host, "localhost", 9) == 0 && (host[9] == '\0' || host[9] == ':'));
+}
+
+static bool set_mail(struct transfer *t)
+{
+    const struct config_notify *c = t->delivery->owner->config;
+    char host[CONFIG_HOST_MAX + 1], url[CONFIG_HOST_MAX + 16];
+    host_of(c, host);
+    const char *port = strrchr(host, ':');
+    bool is_secure = c->server != NULL &&
+                     (strncmp(c->server, "smtps://", 8) == 0 ||
+                      (port != NULL && strcmp(port, SECURE_PORT) == 0 && strncmp(c->server, "smtp://", 7) != 0));
+    (void)snprintf(url, sizeof(url), "%s://%s", is_secure ? "smtps" : "smtp", host);
+    bool is_near = is_this_host(host);
+    long tls = !c->has_tls ? CURLUSESSL_NONE : is_near ? CURLUSESSL_TRY : CURLUSESSL_ALL;
+    curl_loop_stay_connected(t->loop);
+    return curl_easy_setopt(t->easy, CURLOPT_CONNECT_ONLY, 1L) == CURLE_OK &&
+           curl_easy_setopt(t->easy, CURLOPT_URL, url) == CURLE_OK &&
+           curl_easy_setopt(t->easy, CURLOPT_PROTOCOLS_STR, "smtp,smtps") == CURLE_OK &&
+           curl_easy_setopt(t->easy, CURLOPT_USE_SSL, tls) == CURLE_OK &&
+           curl_easy_setopt(t->easy, CURLOPT_SSL_VERIFYPEER, is_near ? 0L : 1L) == CURLE_OK &&
+           curl_easy_setopt(t->easy, CURLOPT_SSL_VERIFYHOST, is_near ? 0L : 2L) == CURLE_OK &&
+           curl_easy_setopt(t->easy, CURLOPT_USERNAME, c->user) == CURLE_OK &&
+           curl_easy_setopt(t->easy, CURLOPT_PASSWORD, c->password) == CURLE_OK;
+}
+
+static bool add_header(struct transfer *t, const char *text)
+{
+    struct curl_slist *list = curl_slist_append(t->headers, text);
+    if (list != NULL)
+        t->headers = list;
+    return list != NULL;
+}
+
+/* As GitHub signs its webhooks. */
+static bool add_signature(struct transfer *t, const char *secret)
+{
+    const struct buf *body = &t->delivery->body;
+    unsigned char sum[EVP_MAX_MD_SIZE];
+    unsigned n = 0;
+    char header[64 + 2 * EVP_MAX_MD_SIZE] = "X-Rollcall-Signature: sha256=";
+    if (HMAC(EVP_sha256(), secret, (int)strlen(secret), body->data, body->len, sum, &n) == NULL)
+        return false;
+    for (unsigned i = 0; i < n; i++)
+        (void)snprintf(header + strlen(header), 3, "%02x", sum[i]);
+    return add_header(t, header);
+}
+
+/* A password without a user is a token. */
+static bool add_token(struct transfer *t, const char *token)
+{
+    struct buf header;
+    buf_init(&header, 0);
+    buf_printf(&header, "Authorization: Bearer %s", token);
+    bool is_added = !header.failed && add_header(t, buf_cstr(&header));
+    buf_fini(&header);
+    return is_added;
+}
+
+/* Matrix wants the message's own name at the end of the path, and takes it once. */
+static bool set_url(struct transfer *t)
+{
+    const struct config_notify *c = t->delivery->owner->config;
+    struct buf url;
+    buf_init(&url, 0);
+    buf_puts(&url, c->url);
+    if (c->format == CONFIG_FORMAT_MATRIX)
+        buf_printf(&url, "%s%s", c->url[strlen(c->url) - 1] == '/' ? "" : "/", t->delivery->id);
+    bool is_set = !url.failed && curl_easy_setopt(t->easy, CURLOPT_URL, buf_cstr(&url)) == CURLE_OK;
+    buf_fini(&url);
+    return is_set;
+}
+
+static bool set_webhook(struct transfer *t)
+{
+    const struct config_notify *c = t->delivery->owner->config;
+    const struct buf *body = &t->delivery->body;
+    char id[64];
+    (void)snprintf(id, sizeof(id), "X-Rollcall-Id: %s", t->delivery->id);
+    return set_url(t) && add_header(t, "Content-Type: application/json") && add_header(t, "Expect:") &&
+           add_header(t, id) && (c->secret == NULL || add_signature(t, c->secret)) &&
+           (c->password == NULL || c->user != NULL || add_token(t, c->password)) &&
+           curl_easy_setopt(t->easy, CURLOPT_PROTOCOLS_STR, "http,https") == CURLE_OK &&
+           /* or it would not be found where it is to be hidden */
+           curl_easy_setopt(t->easy, CURLOPT_PATH_AS_IS, 1L) == CURLE_OK &&
+           curl_easy_setopt(t->easy, CURLOPT_HTTP_VERSION, CURL_HTTP_VERSION_1_1) == CURLE_OK &&
+           curl_easy_setopt(t->easy, CURLOPT_USERAGENT, PACKAGE_NAME "/" PACKAGE_VERSION) == CURLE_OK &&
+           (c->user == NULL || (curl_easy_setopt(t->easy, CURLOPT_USERNAME, c->user) == CURLE_OK &&
+                                curl_easy_setopt(t->easy, CURLOPT_PASSWORD, c->password) == CURLE_OK)) &&
+           curl_easy_setopt(t->easy, CURLOPT_HTTPHEADER, t->headers) == CURLE_OK &&
+           curl_easy_setopt(t->easy, CURLOPT_POSTFIELDSIZE_LARGE, (curl_off_t)body->len) == CURLE_OK &&
+           curl_easy_setopt(t->easy, CURLOPT_POSTFIELDS, body->data) == CURLE_OK &&
+           curl_easy_setopt(t->easy, CURLOPT_CUSTOMREQUEST, c->format == CONFIG_FORMAT_MATRIX ? "PUT" : NULL) ==
+               CURLE_OK;
+}
+
+int transfer_start(struct delivery *d)
+{
+    struct transfer *t = calloc(1, sizeof(*t));
+    if (t == NULL)
+        return ERR_NOMEM;
+    d->transfer = t; /* freed with it, also if this fails */
+    t->delivery = d;
+    bool is_mail = d->owner->config->type == CONFIG_NOTIFY_MAIL;
+    buf_init(&t->smtp.out, 0);
+    buf_init(&t->smtp.in, 0);
+    buf_init(&t->refusals, 0);
+    buf_init(&t->answer, 0);
+    for (int i = 0; i < SOCKETS_MAX; i++)
+        t->sockets[i] = -1;
+    t->easy = curl_easy_init();
+    if (t->easy == NULL || curl_loop_new(d->owner->loop, 1, is_mail ? on_connected : on_done, t, &t->loop) != 0 ||
+        !set_common(t) || !(is_mail ? set_mail(t) : set_webhook(t)) || curl_loop_add(t->loop, t->easy) != 0)
+        return ERR_NOMEM;
+    t->is_running = true;
+    return 0;
+}

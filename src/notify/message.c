@@ -1,0 +1,58 @@
+/* Messages as JSON. A key that is there stays: programs of others read it. */
+#include "notify/message.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "notify/alert_json.h"
+#include "notify/text.h"
+#include "registry/description_text.h"
+
+char *notify_message_id(const struct notify_message *m, char out[NOTIFY_ID_LEN + 1])
+{
+    (void)snprintf(out, NOTIFY_ID_LEN + 1, "%016" PRIx64, m->id);
+    return out;
+}
+
+static void write_description(struct json *j, const struct description *d)
+{
+    char address[ADDRESS_TEXT_MAX];
+    json_text(j, "address", description_address(d, address));
+    json_uint(j, "port", d->port);
+    description_json(j, d);
+}
+
+static void write_notice(struct json *j, const struct notice *n)
+{
+    json_open(j, NULL, '{');
+    notice_json(j, n);
+    if (n->desc != NULL)
+        write_description(j, n->desc);
+    json_close(j, '}');
+}
+
+void notify_message_write(const struct notify_message *m, struct buf *out)
+{
+    char id[NOTIFY_ID_LEN + 1], summary[NOTIFY_SUMMARY_MAX];
+    struct json j = json_begin(out, false);
+    json_open(&j, NULL, '{');
+    json_text(&j, "id", notify_message_id(m, id));
+    json_text(&j, "notifier", m->notifier);
+    json_text(&j, "sender", m->sender);
+    json_text(&j, "summary", notify_summary(m, summary));
+    json_uint(&j, "time_us", m->wall_us);
+    json_text(&j, "severity", notice_severity_name(m->severity));
+    json_bool(&j, "repeat", m->is_repeat);
+    json_bool(&j, "test", m->is_test);
+    json_uint(&j, "services", m->n_services);
+    json_open(&j, "counts", '{');
+    for (enum notice_kind k = 0; k < NOTICE_KINDS; k++)
+        if (m->n_by_kind[k] > 0)
+            json_uint(&j, notice_kind_name(k), m->n_by_kind[k]);
+    json_close(&j, '}');
+    json_open(&j, "events", '[');
+    for (size_t i = 0; i < m->n_notices; i++)
+        write_notice(&j, &m->notices[i]);
+    json_close(&j, ']');
+    json_close(&j, '}');
+}

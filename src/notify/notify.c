@@ -1,0 +1,424 @@
+/* A notifier has three times: when its window ends, when it may send, and when it repeats.
+ *
+ * The happy path: an instance fails. At the end of the turn its problem is news to a notifier, whose window opens. When
+ * that ends, all that is news by then is due, and goes as one message. Once that is delivered, those problems are told.
+ * When one ends, that is news again, to who was told.
+ *
+ * What can go wrong:
+ * - The notifier cannot be reached. What is due stays so; the next try tells how things are then. A problem that ended meanwhile is told
+ *   as such, with how long it lasted: it had outlasted its window.
+ * - The receiver refuses a message, as a spam filter or a limit of size does. What checks have said is in it, so that anybody could keep
+ *   all others from being told, too: it goes again without that.
+ * - It is night, or somebody has silenced a service. What is news waits, and is looked at again and again; so when the time is over one
+ *   message has all that still lasts.
+ * - This process ends, or another node leads: state.c. */
+#include "notify/private.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#define WAIT_MIN_MS 1000 /* after a failure; doubled with each further one */
+#define WAIT_MAX_MS (5 * 60 * 1000)
+#define HELD_MS     30000 /* between two looks at what must wait */
+#define SETTLE_MS   6000  /* for files and other stores, after a start */
+#define LAPSE_MS    (24 * 3600 * 1000)
+#define NAMES_MAX   2000 /* that are compared in a turn */
+
+int notify_new(const struct notify_hooks *h, struct notices *notices, const char *sender, struct notify **out)
+{
+    struct notify *n = calloc(1, sizeof(*n));
+    if (n == NULL)
+        return ERR_NOMEM;
+    n->hooks = *h;
+    n->notices = notices;
+    n->problems = notices_problems(notices);
+    n->sender = sender;
+    list_init(&n->silences);
+    *out = n;
+    return 0;
+}
+
+void notify_free(struct notify *n)
+{
+    if (n == NULL)
+        return;
+    silences_free(n);
+    free(n->listed);
+    free(n);
+}
+
+struct notifier *notify_find(struct notify *n, const char *name)
+{
+    for (size_t i = 0; i < CONFIG_NOTIFY_MAX; i++)
+        if (n->notifiers[i].config != NULL && strcmp(n->notifiers[i].name, name) == 0)
+            return &n->notifiers[i];
+    return NULL;
+}
+
+/* ── who wants to know what ── */
+
+static bool has_name(char *const *list, size_t n, const char *name)
+{
+    size_t i = 0;
+    while (i < n && !notify_matches(list[i], name))
+        i++;
+    return i < n;
+}
+
+static bool has_tag(const struct config_notify *c, const struct description *d)
+{
+    uint16_t i = 0;
+    while (d != NULL && i < d->n_tags && !has_name(c->tags, c->n_tags, d->more->tags[i]))
+        i++;
+    return d != NULL && i < d->n_tags;
+}
+
+/* A service has the tags of its instances, and of the one that was the last. */
+static bool has_service_tag(const struct notify *n, const struct config_notify *c, const struct notice *x)
+{
+    const struct service *s = x->subject == NULL ? notices_service(n->notices, x) : NULL;
+    struct list *at = s != NULL ? s->ordered.next : NULL;
+    while (s != NULL && at != &s->ordered && !has_tag(c, CONTAINER_OF(at, struct instance, link)->desc))
+        at = at->next;
+    return s != NULL && at != &s->ordered;
+}
+
+static bool wants_kind(const struct notifier *to, enum notice_kind k)
+{
+    return (to->config->events & (UINT32_C(1) << k)) != 0;
+}
+
+static bool wants(const struct notify *n, const struct notifier *to, const struct problem *p)
+{
+    const struct config_notify *c = to->config;
+    const struct record *r = p->newest;
+    return wants_kind(to, r->notice.kind) && p->severity >= c->severity &&
+           (c->n_services == 0 ||
+            (r->notice.service != NULL && has_name(c->services, c->n_services, r->notice.service))) &&
+           (c->n_tags == 0 || has_tag(c, r->desc) || has_service_tag(n, c, &r->notice));
+}
+
+static bool is_quiet(const struct notify *n, const struct notifier *to, uint64_t wall_us)
+{
+    const struct config_hours *h = &to->config->quiet;
+    if (h->from == h->to)
+        return false;
+    unsigned minute = n->hooks.minute(n->hooks.arg, wall_us);
+    return h->from < h->to ? minute >= h->from && minute < h->to : minute >= h->from || minute < h->to;
+}
+
+/* ── the window ── */
+
+static void look_in(struct notifier *to, const struct core_time *t, uint64_t ms)
+{
+    if (t->mono_ms + ms < to->look_ms)
+        to->look_ms = t->mono_ms + ms;
+}
+
+/* Each is kept: a lease that has ended is known to nobody else. */
+static void judge(struct notify *n, struct notifier *to, struct problem *p, const struct core_time *t)
+{
+    p->wanted |= wants(n, to, p) ? to->bit : 0;
+    bool is_news = (notify_news(n, p) & to->bit) != 0;
+    if (is_news)
+        look_in(to, t, to->config->group_ms);
+    to->values.is_old = to->values.is_old || is_news || ((p->told | p->due) & to->bit) != 0;
+}
+
+bool notify_judge(struct notify *n, const struct core_time *t)
+{
+    struct problem *p = n->judged != n->problems->n_changes ? problems_since(n->problems, n->judged) : NULL;
+    for (size_t names = 0; p != NULL && names < NAMES_MAX; p = problems_next(n->problems, p)) {
+        p->is_silent = silence_covers(n, p);
+        p->wanted = 0;
+        names += 1 + n->n_silences;
+        for (size_t i = 0; i < CONFIG_NOTIFY_MAX; i++) {
+            struct notifier *to = &n->notifiers[i];
+            if (to->config == NULL)
+                continue;
+            judge(n, to, p, t);
+            names += to->config->n_services + to->config->n_tags;
+        }
+        n->judged = p->change;
+    }
+    n->judged = p == NULL ? n->problems->n_changes : n->judged;
+    return p == NULL;
+}
+
+static void look(struct notify *n, struct notifier *to, const struct core_time *t)
+{
+    bool is_held = false, has_new = false;
+    to->look_ms = NEVER_MS;
+    for (struct problem *p = problems_next(n->problems, NULL); p != NULL; p = problems_next(n->problems, p)) {
+        if ((notify_news(n, p) & to->bit) == 0)
+            continue;
+        if (!wants_kind(to, p->newest->notice.kind)) {
+            p->told &= ~to->bit; /* over, and it does not want to know */
+        } else if (notify_is_held(to, p)) {
+            is_held = true;
+        } else {
+            p->due |= to->bit;
+            has_new = true;
+        }
+    }
+    if (is_held)
+        look_in(to, t, HELD_MS);
+    if (has_new) {
+        to->has_due = true;
+        to->values.is_old = true;
+        to->values.next_ms = 0;
+    }
+}
+
+/* ── sending ── */
+
+static void wait_after(struct notifier *to, const struct notify_outcome *o, const struct core_time *t)
+{
+    uint64_t asked_ms = (uint64_t)o->retry_after_s * 1000;
+    to->wait_ms = to->wait_ms == 0 ? WAIT_MIN_MS : 2 * to->wait_ms;
+    if (to->wait_ms > WAIT_MAX_MS || (o->code == ERR_BADARG && to->is_plain))
+        to->wait_ms = WAIT_MAX_MS;
+    to->is_plain = to->is_plain || o->code == ERR_BADARG;
+    to->try_ms = t->mono_ms + (asked_ms > to->wait_ms ? asked_ms : to->wait_ms);
+}
+
+static void arm_repeat(struct notifier *to, const struct core_time *t)
+{
+    to->repeat_id = to->repeated = 0;
+    to->repeat_ms = to->config->repeat_ms > 0 ? t->mono_ms + to->config->repeat_ms : NEVER_MS;
+}
+
+static void send(struct notify *n, struct notifier *to, const struct core_time *t)
+{
+    struct notify_message m;
+    int code = 0;
+    to->repeats = !to->has_due;
+    if (notify_compose(n, to, t, &m, &code)) {
+        to->on_way = m.id;
+        n->hooks.send(n->hooks.arg, to->config, &m);
+    } else if (code != 0) {
+        wait_after(to, &(struct notify_outcome){.code = code}, t);
+    } else if (to->repeats) {
+        arm_repeat(to, t); /* what there is must wait, or is over */
+    } else {
+        to->has_due = false;
+    }
+}
+
+static void delivered(struct notify *n, struct notifier *to, const struct core_time *t)
+{
+    to->sent++;
+    to->is_plain = false;
+    to->wait_ms = 0;
+    to->try_ms = 0;
+    to->failing[0] = '\0';
+    memcpy(to->missed, to->missed_on_way, sizeof(to->missed));
+    if (to->repeats && to->repeated_on_way != 0) {
+        to->repeated = to->repeated_on_way;
+        to->repeat_id = t->wall_us;
+        return;
+    }
+    if (to->repeats) {
+        arm_repeat(to, t);
+        return;
+    }
+    bool has_told = false;
+    to->has_due = false;
+    for (struct problem *p = problems_next(n->problems, NULL); p != NULL; p = problems_next(n->problems, p)) {
+        has_told = has_told || (p->told & to->bit) != 0;
+        if ((p->sent & to->bit) != 0) {
+            p->told = (p->told & ~to->bit) | (p->sent_lasts & to->bit);
+            p->due &= ~to->bit;
+        }
+        to->has_due = to->has_due || (p->due & to->bit) != 0; /* another node has left it */
+    }
+    if (!has_told)
+        arm_repeat(to, t);                /* else that of the oldest goes on */
+    look_in(to, t, to->config->group_ms); /* for what has happened since it was sent */
+    to->values.is_old = true;
+    to->values.next_ms = 0;
+}
+
+bool notify_sent(struct notify *n, const char *notifier, uint64_t message, const struct notify_outcome *o,
+                 const struct core_time *t)
+{
+    struct notifier *to = notify_find(n, notifier);
+    if (to == NULL || to->on_way != message || message == 0)
+        return false;
+    to->on_way = 0;
+    if (o->code == 0) {
+        delivered(n, to, t);
+        return true;
+    }
+    bool is_first = to->failing[0] == '\0';
+    to->failed++;
+    (void)snprintf(to->failing, sizeof(to->failing), "%s", o->why[0] != '\0' ? o->why : err_meaning(o->code));
+    wait_after(to, o, t);
+    return is_first;
+}
+
+/* ── turns ── */
+
+/* True: all problems were gone through, so the other notifiers have the next turns. */
+static bool turn_one(struct notify *n, struct notifier *to, const struct core_time *t)
+{
+    if (to->config == NULL || to->on_way != 0)
+        return false;
+    to->is_quiet = is_quiet(n, to, t->wall_us);
+    if (t->mono_ms >= to->look_ms) {
+        look(n, to, t);
+        return true;
+    }
+    if (t->mono_ms >= to->repeat_ms) {
+        to->repeat_ms = NEVER_MS;
+        to->repeat_id = t->wall_us;
+    }
+    if ((!to->has_due && to->repeat_id == 0) || t->mono_ms < to->try_ms || notify_keep_ms(to) <= t->mono_ms)
+        return false;
+    send(n, to, t);
+    return true;
+}
+
+void notify_turn(struct notify *n, const struct core_time *t)
+{
+    problems_forget(n->problems, t->mono_ms, LAPSE_MS);
+    silences_turn(n, t);
+    notices_settle(n->notices, t->mono_ms >= n->settle_ms, t->wall_us);
+    bool has_time = notify_judge(n, t), is_clear = n->problems->n_unsure == 0 || t->mono_ms >= n->settle_ms;
+    for (size_t i = 0; i < CONFIG_NOTIFY_MAX && is_clear && has_time; i++)
+        has_time = !turn_one(n, &n->notifiers[i], t);
+    if (has_time)
+        (void)notify_keep(n, t);
+}
+
+uint64_t notify_next_ms(const struct notify *n)
+{
+    uint64_t next_ms = n->judged != n->problems->n_changes ? 0 : NEVER_MS, keeps_ms = NEVER_MS;
+    for (size_t i = 0; i < CONFIG_NOTIFY_MAX; i++) {
+        const struct notifier *to = &n->notifiers[i];
+        if (to->config == NULL)
+            continue;
+        uint64_t keep_ms = notify_keep_ms(to);
+        keeps_ms = keep_ms < keeps_ms ? keep_ms : keeps_ms;
+        if (to->on_way != 0)
+            continue;
+        uint64_t own_ms = to->look_ms < to->repeat_ms ? to->look_ms : to->repeat_ms;
+        if ((to->has_due || to->repeat_id != 0) && to->try_ms < own_ms)
+            own_ms = to->try_ms;
+        next_ms = own_ms < next_ms ? own_ms : next_ms;
+    }
+    next_ms = n->problems->n_unsure > 0 && next_ms < n->settle_ms ? n->settle_ms : next_ms;
+    return keeps_ms < next_ms ? keeps_ms : next_ms;
+}
+
+/* ── who there is ── */
+
+static void forget_bits(struct notify *n, uint64_t bits, bool only_common)
+{
+    for (struct problem *p = problems_next(n->problems, NULL); p != NULL; p = problems_next(n->problems, p)) {
+        if (!only_common || p->is_common) {
+            p->told &= ~bits;
+            p->due &= ~bits;
+        }
+    }
+}
+
+void notify_lead(struct notify *n, bool is_leader, const struct core_time *t)
+{
+    if (is_leader == n->is_leader)
+        return;
+    n->is_leader = is_leader;
+    n->settle_ms = t->mono_ms + SETTLE_MS;
+    n->judged = 0;
+    if (!is_leader)
+        forget_bits(n, UINT64_MAX, true); /* another node knows better from now on */
+    for (size_t i = 0; i < CONFIG_NOTIFY_MAX; i++) {
+        struct notifier *to = &n->notifiers[i];
+        if (to->config == NULL)
+            continue;
+        arm_repeat(to, t);
+        memset(to->values.hashes, 0, sizeof(to->values.hashes)); /* another node has written since */
+    }
+}
+
+static const struct config_notify *section_of(const char *name, const struct config_notify *to, size_t count)
+{
+    size_t i = 0;
+    while (i < count && strcmp(to[i].name, name) != 0)
+        i++;
+    return i < count ? &to[i] : NULL;
+}
+
+static void add(struct notify *n, const struct config_notify *c, const struct core_time *t)
+{
+    size_t slot = 0;
+    while (n->notifiers[slot].config != NULL)
+        slot++; /* there are as many as sections can be */
+    struct notifier *to = &n->notifiers[slot];
+    *to = (struct notifier){.config = c, .bit = UINT64_C(1) << slot, .look_ms = NEVER_MS, .repeat_ms = NEVER_MS};
+    memcpy(to->name, c->name, sizeof(to->name));
+    memcpy(to->missed, n->problems->missed, sizeof(to->missed));
+    arm_repeat(to, t);
+}
+
+void notify_configure(struct notify *n, const struct config_notify *to, size_t count, const struct core_time *t)
+{
+    for (size_t i = 0; i < CONFIG_NOTIFY_MAX; i++) {
+        struct notifier *old = &n->notifiers[i];
+        if (old->config == NULL)
+            continue;
+        const struct config_notify *next = section_of(old->name, to, count);
+        bool repeats_otherwise = next != NULL && next->repeat_ms != old->config->repeat_ms;
+        old->try_ms = old->wait_ms = 0; /* what was wrong with it may be mended */
+        old->is_plain = false;
+        old->config = next;
+        if (next == NULL) {
+            forget_bits(n, old->bit, false);
+            notify_forget(n, old);
+            *old = (struct notifier){.config = NULL};
+        } else if (repeats_otherwise) {
+            arm_repeat(old, t);
+        }
+    }
+    for (size_t i = 0; i < count; i++)
+        if (notify_find(n, to[i].name) == NULL)
+            add(n, &to[i], t);
+    n->judged = 0;
+}
+
+/* ── for people ── */
+
+bool notify_counts_at(const struct notify *n, size_t index, struct notify_counts *out)
+{
+    size_t i = 0;
+    while (i < CONFIG_NOTIFY_MAX && (n->notifiers[i].config == NULL || index-- > 0))
+        i++;
+    if (i == CONFIG_NOTIFY_MAX)
+        return false;
+    const struct notifier *to = &n->notifiers[i];
+    *out = (struct notify_counts){.name = to->name,
+                                  .sent = to->sent,
+                                  .failed = to->failed,
+                                  .failing = to->failing[0] != '\0' ? to->failing : NULL};
+    for (struct problem *p = problems_next(n->problems, NULL); p != NULL; p = problems_next(n->problems, p))
+        out->waiting += ((p->due | notify_news(n, p)) & to->bit) != 0;
+    return true;
+}
+
+void notify_sums(const struct notify *n, struct notify_sums *out)
+{
+    *out = (struct notify_sums){.sent = 0};
+    for (size_t i = 0; i < CONFIG_NOTIFY_MAX; i++) {
+        const struct notifier *to = &n->notifiers[i];
+        out->sent += to->sent;
+        out->failed += to->failed;
+        out->failing += to->failing[0] != '\0';
+    }
+    for (const struct problem *p = problems_next(n->problems, NULL); p != NULL; p = problems_next(n->problems, p)) {
+        out->waiting += (unsigned)__builtin_popcountll(p->due | notify_news(n, p));
+        out->problems += problem_lasts(p);
+    }
+    for (size_t k = 0; k < NOTICE_KINDS; k++)
+        out->missed += n->problems->missed[k];
+}

@@ -1,0 +1,292 @@
+/* Messages as text. The summary has to say it all in a subject: where, then what, the worst first, as much as fits. The
+ * text goes on with what has happened and when, how the services are now, and what to type next. */
+#include "notify/text.h"
+
+#include <inttypes.h>
+#include <stdarg.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "base/clock.h"
+#include "base/duration.h"
+#include "base/utf8.h"
+
+#define LINE_MAX_BYTES 900 /* of syslog: RFC 3164 has 1024, with what comes before it */
+#define US_PER_MS      1000
+#define AGE_MS         60000 /* what began less than that ago has just begun */
+#define NAMES_MAX      26    /* characters of the summary for the names of several services */
+
+/* How each kind is told, in the order of the summary. */
+static const struct phrase {
+    enum notice_kind kind;
+    const char *one;  /* "web: web-1 critical": the only one of its kind */
+    const char *many; /* "web: 12 instances critical", "web, db: 2 down" */
+    const char *said; /* "web: web-1 at 10.0.0.5:8080 has failed", in the text */
+} phrases[] = {
+    {NOTICE_EMPTY, "down", "down", "is down: no instance is left"},
+    {NOTICE_CRITICAL, "critical", "instances critical", "has failed"},
+    {NOTICE_EXPIRED, "lease expired", "leases expired", "has not renewed its lease"},
+    {NOTICE_FLAPPING, "changes too often", "instances change too often", "changes too often and is held back"},
+    {NOTICE_DEGRADED, "in trouble", "troubles of the registry", "is in trouble"},
+    {NOTICE_BACK, "up again", "up again", "is up again"},
+    {NOTICE_PASSING, "passing again", "instances passing again", "is passing again"},
+    {NOTICE_GONE, "taken away", "taken away", "was taken away while it had failed"},
+    {NOTICE_RESTORED, "well again", "troubles of the registry over", "is well again"},
+};
+#define N_PHRASES (sizeof(phrases) / sizeof(phrases[0]))
+
+/* ── the summary ── */
+
+struct line {
+    size_t len;
+    char text[512]; /* more than any two phrases */
+};
+
+static void add(struct line *l, const char *fmt, ...) PRINTF_LIKE(2, 3);
+static void add(struct line *l, const char *fmt, ...)
+{
+    va_list args;
+    va_start(args, fmt);
+    int n = vsnprintf(l->text + l->len, sizeof(l->text) - l->len, fmt, args);
+    va_end(args);
+    l->len += (size_t)n < sizeof(l->text) - l->len ? (size_t)n : sizeof(l->text) - l->len - 1;
+}
+
+static const struct notice *first_of(const struct notify_message *m, enum notice_kind kind)
+{
+    for (size_t i = 0; i < m->n_notices; i++)
+        if (m->notices[i].kind == kind)
+            return &m->notices[i];
+    return NULL;
+}
+
+/* What is known of the notice's service now? */
+static bool is_newest(const struct notify_message *m, const struct notice *n)
+{
+    for (size_t i = 0; i < m->n_notices; i++) {
+        const struct notice *other = &m->notices[i];
+        if (other->service != NULL && strcmp(other->service, n->service) == 0 &&
+            (other->number > n->number || (other->number == n->number && other > n)))
+            return false;
+    }
+    return true;
+}
+
+/* Of the only service. */
+static uint32_t n_registered(const struct notify_message *m)
+{
+    for (size_t i = 0; i < m->n_notices; i++)
+        if (m->notices[i].service != NULL && is_newest(m, &m->notices[i]))
+            return m->notices[i].n_registered;
+    return 0;
+}
+
+/* Does another phrase say it, too? Those who failed before the last one were told of already: "3 of 5" would be half
+ * the truth. */
+static bool is_said(const struct notify_message *m, enum notice_kind kind)
+{
+    return m->n_services == 1 && kind == NOTICE_CRITICAL && m->n_by_kind[NOTICE_EMPTY] > 0 && n_registered(m) > 1;
+}
+
+static void add_phrase(struct line *l, const struct notify_message *m, const struct phrase *p)
+{
+    const struct notice *first = first_of(m, p->kind);
+    uint32_t n = m->n_by_kind[p->kind];
+    if (n == 1 && first != NULL && first->subject != NULL)
+        add(l, "%s %s", first->subject, p->one);
+    else if (m->n_services == 1 && p->kind == NOTICE_EMPTY && n_registered(m) > 1)
+        add(l, "down, none of %" PRIu32 " instances left", n_registered(m));
+    else if (m->n_services == 1 && (p->kind == NOTICE_EMPTY || p->kind == NOTICE_BACK))
+        add(l, "%s", p->one);
+    else if (p->kind == NOTICE_CRITICAL && m->n_services == 1 && n <= n_registered(m))
+        add(l, "%" PRIu32 " of %" PRIu32 " %s", n, n_registered(m), p->many);
+    else
+        add(l, "%" PRIu32 " %s", n, p->many);
+}
+
+/* Is it the first of its service? */
+static bool is_first(const struct notify_message *m, size_t at)
+{
+    const char *service = m->notices[at].service;
+    for (size_t i = 0; service != NULL && i < at; i++)
+        if (m->notices[i].service != NULL && strcmp(m->notices[i].service, service) == 0)
+            return false;
+    return service != NULL;
+}
+
+/* "web: ", "db, mail +10: ", "registry: " */
+static void add_where(struct line *l, const struct notify_message *m)
+{
+    uint32_t n = 0;
+    for (size_t i = 0; i < m->n_notices; i++) {
+        const char *service = m->notices[i].service;
+        if (!is_first(m, i) || (m->n_services > 1 && l->len + strlen(service) > NAMES_MAX))
+            continue;
+        add(l, "%s%s", n > 0 ? ", " : "", service);
+        n++;
+    }
+    if (n == 0 && m->n_services > 0)
+        add(l, "%" PRIu32 " services: ", m->n_services);
+    else if (n < m->n_services)
+        add(l, " +%" PRIu32 ": ", m->n_services - n);
+    else
+        add(l, "%s: ", n > 0 ? "" : "registry");
+}
+
+char *notify_summary(const struct notify_message *m, char out[NOTIFY_SUMMARY_MAX])
+{
+    struct line l = {0};
+    if (m->is_test) {
+        add(&l, "test message for %s", m->notifier);
+    } else {
+        const char *before = m->is_repeat ? "still " : "";
+        add_where(&l, m);
+        for (size_t i = 0; i < N_PHRASES; i++) {
+            if (m->n_by_kind[phrases[i].kind] > 0 && !is_said(m, phrases[i].kind)) {
+                add(&l, "%s", before);
+                add_phrase(&l, m, &phrases[i]);
+                before = ", ";
+            }
+        }
+    }
+    for (char *c = l.text; *c != '\0'; c++)
+        if (*c < ' ' || *c > '~')
+            *c = '?';
+    bool is_cut = l.len >= NOTIFY_SUMMARY_MAX;
+    (void)snprintf(out, NOTIFY_SUMMARY_MAX, "%.*s%s", is_cut ? NOTIFY_SUMMARY_MAX - 4 : (int)l.len, l.text,
+                   is_cut ? "..." : "");
+    return out;
+}
+
+/* ── the text ── */
+
+/* Foreign text, as one line of UTF-8. */
+static void put_clean(struct buf *out, const char *text)
+{
+    size_t len = strlen(text), n;
+    for (const uint8_t *at = (const uint8_t *)text; len > 0; at += n, len -= n) {
+        n = utf8_char_len(at, len);
+        bool is_control =
+            n == 0 || *at < ' ' || *at == 0x7f || (n == 2 && at[0] == 0xc2 && at[1] < 0xa0) ||
+            (n == 3 && at[0] == 0xe2 && at[1] == 0x80 && at[2] >= 0xa8 && at[2] <= 0xae); /* ends or turns a line */
+        n = n == 0 ? 1 : n;
+        if (is_control)
+            buf_putc(out, *at == '\n' || *at == '\t' ? ' ' : '?');
+        else
+            buf_append(out, at, n);
+    }
+}
+
+static const struct phrase *phrase_of(enum notice_kind kind)
+{
+    size_t i = 0;
+    while (phrases[i].kind != kind)
+        i++;
+    return &phrases[i];
+}
+
+/* "web: web-1 at 10.0.0.5:8080" */
+static void put_subject(struct buf *out, const struct notice *n)
+{
+    put_clean(out, n->service != NULL ? n->service : "registry");
+    if (n->subject != NULL) {
+        buf_puts(out, ": ");
+        put_clean(out, n->subject);
+    }
+    if (n->desc != NULL) {
+        char address[ADDRESS_TEXT_MAX];
+        bool is_v6 = !n->desc->has_v4 && n->desc->has_v6;
+        buf_printf(out, is_v6 ? " at [%s]:%u" : " at %s:%u", description_address(n->desc, address), n->desc->port);
+    }
+}
+
+static void put_notice(struct buf *out, const struct notice *n, uint64_t now_us)
+{
+    char time[CLOCK_TEXT_MAX], text[DURATION_TEXT_MAX];
+    uint64_t age_ms = now_us > n->wall_us ? (now_us - n->wall_us) / US_PER_MS : 0, lasted_ms;
+    buf_printf(out, "%s  ", clock_format(n->wall_us, CLOCK_SHORT, time));
+    put_subject(out, n);
+    buf_printf(out, " %s", phrase_of(n->kind)->said);
+    if (notice_lasted(n, &lasted_ms))
+        buf_printf(out, ", after %s", duration_tell(lasted_ms, text));
+    else if (notice_is_problem(n->kind) && age_ms >= AGE_MS)
+        buf_printf(out, ", %s ago", duration_tell(age_ms, text));
+    if (n->why[0] != '\0') {
+        buf_puts(out, ": ");
+        put_clean(out, n->why);
+    }
+    buf_putc(out, '\n');
+}
+
+static void put_services(struct buf *out, const struct notify_message *m, size_t max)
+{
+    size_t n_lines = 0;
+    for (size_t i = 0; i < m->n_notices && n_lines < max; i++) {
+        const struct notice *n = &m->notices[i];
+        if (n->service == NULL || n->n_registered == 0 || !is_newest(m, n))
+            continue;
+        buf_printf(out, "%s%" PRIu32 " of %" PRIu32 " instances of ", n_lines == 0 ? "\n" : "", n->n_served,
+                   n->n_registered);
+        put_clean(out, n->service);
+        buf_puts(out, " are served.\n");
+        n_lines++;
+    }
+}
+
+/* What to type next, half asleep. */
+static void put_advice(struct buf *out, const struct notify_message *m)
+{
+    const char *service = m->n_notices > 0 ? m->notices[0].service : NULL; /* the worst */
+    if (m->severity == SEVERITY_INFO || m->n_notices == 0)
+        return;
+    buf_puts(out, "\nMore: rollcall ");
+    if (service == NULL) {
+        buf_puts(out, "status\n");
+        return;
+    }
+    buf_puts(out, "ls ");
+    put_clean(out, service);
+    buf_puts(out, "\nQuiet while you work on it: rollcall silence ");
+    put_clean(out, service);
+    buf_puts(out, " 2h\n");
+}
+
+void notify_text(const struct notify_message *m, size_t max, struct buf *out)
+{
+    uint64_t n_all = 0;
+    size_t n_listed = m->n_notices < max ? m->n_notices : max;
+    char summary[NOTIFY_SUMMARY_MAX], time[CLOCK_TEXT_MAX];
+    buf_printf(out, "%s\n\n", notify_summary(m, summary));
+    if (m->is_test)
+        buf_puts(out, "Nothing has happened: somebody wanted to know whether this arrives.\n");
+    for (enum notice_kind k = 0; k <= NOTICE_RESTORED; k++)
+        n_all += m->n_by_kind[k];
+    for (size_t i = 0; i < n_listed; i++)
+        put_notice(out, &m->notices[i], m->wall_us);
+    if (n_all > n_listed)
+        buf_printf(out, "and %" PRIu64 " more: rollcall events\n", n_all - n_listed);
+    put_services(out, m, max);
+    put_advice(out, m);
+    buf_puts(out, "\nSent by ");
+    put_clean(out, m->sender);
+    buf_printf(out, " on %s. Times are UTC.\n", clock_format(m->wall_us, CLOCK_SHORT, time));
+}
+
+void notify_line(const struct notify_message *m, struct buf *out)
+{
+    char summary[NOTIFY_SUMMARY_MAX];
+    buf_puts(out, notify_summary(m, summary));
+    for (size_t i = 0; i < m->n_notices; i++) {
+        size_t before = out->len;
+        buf_puts(out, "; ");
+        put_subject(out, &m->notices[i]);
+        buf_printf(out, " %s", phrase_of(m->notices[i].kind)->said);
+        buf_puts(out, m->notices[i].why[0] != '\0' ? ": " : "");
+        put_clean(out, m->notices[i].why);
+        if (out->len > LINE_MAX_BYTES) {
+            out->len = before;
+            buf_puts(out, "; ...");
+            return;
+        }
+    }
+}

@@ -1,0 +1,72 @@
+/* The verbs by which nodes of a cluster speak to each other; protocol/peer_codec.h is the other end. A node knows the token
+ * of another process from etcd: who shows it may read etcd, and so speak for a node. The answer is the token of the
+ * asking node, which proves the same of this side. From then on the connection has the verb PASS and next to nothing
+ * else, whatever the server's password.
+ *
+ * What can go wrong: another process has taken the address, or the name, since etcd was read. Then the tokens differ,
+ * the asking node is told so, and decides again. */
+#include "protocol/command_private.h"
+#include "protocol/peer_codec.h"
+
+enum command_outcome command_node(struct command_call *call)
+{
+    const struct command_cluster *cluster = call->server->cluster;
+    const char *token;
+
+    if (cluster == NULL)
+        return command_fail(call, ERR_BADARG, "this server is no node of a cluster");
+    if (!cluster->knows_token(cluster->arg, call->argv[2].text)) {
+        call->client->auth_failures++;
+        return command_fail(call, ERR_NOAUTH, "this is not the process that has this token");
+    }
+    token = cluster->token_of(cluster->arg, call->argv[1].text);
+    if (token == NULL)
+        return command_fail(call, ERR_UNAVAILABLE, "there is no node \"%.60s\" that this one knows of",
+                            call->argv[1].text);
+    call->client->is_node = true;
+    resp_text(&call->reply, token);
+    return COMMAND_REPLIED;
+}
+
+/* The verb that is passed on, if it is one that may be, with as many words as it takes. */
+static const struct command *passed_verb(const struct command_call *call)
+{
+    const struct command *cmd = command_find(&call->argv[2]);
+    size_t n = call->argc - 2;
+
+    if (cmd == NULL || (cmd->run != command_renew && cmd->run != command_report) || n < cmd->min || n > cmd->max)
+        return NULL;
+    return cmd;
+}
+
+/* PASS <number> RENEW|REPORT ...: the reply is an array of the number and the lease's seconds, or an error. */
+enum command_outcome command_pass(struct command_call *call)
+{
+    const struct command *cmd = passed_verb(call);
+    size_t mark = call->reply.out->len;
+    uint64_t number;
+
+    if (!call->client->is_node)
+        return command_fail(call, ERR_NOAUTH, "only nodes of the cluster pass requests on: NODE <name> <token>");
+    if (!command_number(&call->argv[1], &number) || number > PASSED_NUMBER_MAX)
+        return command_bad_word(call, 1, "a number of at most 24 bits");
+    resp_array(&call->reply, 2);
+    resp_int(&call->reply, number);
+    if (cmd == NULL)
+        return command_fail(call, ERR_BADARG, "only RENEW and REPORT are passed on");
+    call->argv += 2;
+    call->argc -= 2;
+    if (cmd->run(call) != COMMAND_EVENT)
+        return COMMAND_REPLIED;
+    call->reply.out->len = mark;
+    call->event.is_passed = true;
+    call->event.request = number;
+    return COMMAND_EVENT;
+}
+
+void command_pass_reply(uint32_t number, const struct effect *reply, struct resp_writer *w)
+{
+    resp_array(w, 2);
+    resp_int(w, number);
+    command_reply(EVENT_RENEW, reply, w);
+}

@@ -1,0 +1,134 @@
+/* The verbs that read the registry: PICK, for whoever wants one address, LIST, for whoever wants to know, and REGIONS,
+ * for whoever wants to know where clients are sent. Replies are maps by
+ * field name (flat arrays in RESP2), so that later fields do not move earlier ones.
+ *
+ * What can go wrong: nobody is there to be picked, or there is no memory to begin a list. */
+#include <string.h>
+
+#include "protocol/command_private.h"
+#include "protocol/listing.h"
+
+/* ── PICK ── */
+
+static bool pick_options(struct command_call *call, const char **tag, const char **port)
+{
+    for (size_t i = 2; i < call->argc; i += 2) {
+        const char **to = command_is(&call->argv[i], "TAG") ? tag : command_is(&call->argv[i], "PORT") ? port : NULL;
+        if (to == NULL) {
+            (void)command_bad_word(call, i, "TAG t or PORT name");
+            return false;
+        }
+        if (*to != NULL || i + 1 == call->argc) {
+            (void)command_fail(call, ERR_BADARG, "argument %zu: %s %s", i, call->argv[i].text,
+                               *to != NULL ? "is given twice" : "lacks its value");
+            return false;
+        }
+        *to = call->argv[i + 1].text;
+    }
+    return true;
+}
+
+enum command_outcome command_pick(struct command_call *call)
+{
+    struct publish_wanted wanted = {
+        .service = call->argv[1].text, .client = call->client->address, .client_len = call->client->address_len};
+    char address[ADDRESS_TEXT_MAX];
+    struct publish_pick pick;
+    struct err e;
+    int r;
+
+    if (!pick_options(call, &wanted.tag, &wanted.port))
+        return COMMAND_REPLIED;
+    r = publish_pick(call->server->publisher, &wanted, &pick, &e);
+    if (r == ERR_NOTFOUND) { /* not the client's mistake: there is nobody now */
+        resp_error(&call->reply, err_word(ERR_UNAVAILABLE), e.text);
+        return COMMAND_REPLIED;
+    }
+    if (r != 0)
+        return command_fail_err(call, &e);
+    resp_array(&call->reply, 3);
+    const struct host_addresses *resolved = registry_addresses(call->server->registry, pick.instance);
+    resp_text(&call->reply, pick.address != NULL ? region_address_text(pick.address, address)
+                                                 : description_target(pick.instance->desc, resolved, address));
+    resp_int(&call->reply, pick.port);
+    resp_text(&call->reply, pick.instance->desc->id);
+    return COMMAND_REPLIED;
+}
+
+/* ── LIST ── */
+
+#define LISTING_AT_ONCE 16384 /* bytes; the rest of a longer list comes by and by */
+
+bool command_is_consistent(const struct command *cmd, const struct command_call *call)
+{
+    return cmd->run == command_list && call->argc > 1 && command_is(&call->argv[call->argc - 1], "CONSISTENT") &&
+           !call->client->is_node && (call->client->is_authenticated || call->server->password == NULL);
+}
+
+/* LIST [<service>] [CONSISTENT]: with the last word this runs after EVENT_SYNC, see command_is_consistent. */
+enum command_outcome command_list(struct command_call *call)
+{
+    struct listing *listing;
+    size_t n = call->argc;
+    struct err e;
+
+    if (n == 3 && !command_is(&call->argv[2], "CONSISTENT"))
+        return command_bad_word(call, 2, "CONSISTENT");
+    if (n == 3 || (n == 2 && command_is(&call->argv[1], "CONSISTENT")))
+        n--;
+    if (n == 2 && service_name_check(call->argv[1].text, &e) != 0)
+        return command_fail_err(call, &e);
+    if (listing_new(call->server, n == 2 ? call->argv[1].text : NULL, &listing) != 0)
+        return command_fail(call, ERR_NOMEM, "%s", err_meaning(ERR_NOMEM));
+    if (listing_pump(listing, call->server, &call->reply, LISTING_AT_ONCE))
+        listing_free(listing);
+    else
+        call->client->listing = listing;
+    return COMMAND_REPLIED;
+}
+
+/* ── REGIONS ── */
+
+/* The region's own first. */
+static void write_shares(struct command_call *call, const struct publish_shares *now, size_t region)
+{
+    const uint8_t *shares = &now->shares[region * now->n];
+    size_t n_shares = 0;
+    for (size_t k = 0; k < now->n; k++)
+        n_shares += shares[k] > 0;
+    resp_map(&call->reply, now->is_regional ? n_shares : 0);
+    for (size_t i = 0; now->is_regional && i < now->n; i++) {
+        size_t k = (region + i) % now->n;
+        if (shares[k] == 0)
+            continue;
+        resp_text(&call->reply, publish_region_name(call->server->publisher, k));
+        resp_int(&call->reply, spill_percent(shares[k]));
+    }
+}
+
+enum command_outcome command_regions(struct command_call *call)
+{
+    const struct service *s = registry_service(call->server->registry, call->argv[1].text);
+    struct publish_shares now = {.n = 0};
+    struct err e;
+
+    if (service_name_check(call->argv[1].text, &e) != 0)
+        return command_fail_err(call, &e);
+    if (s != NULL)
+        publish_shares(call->server->publisher, s, &now);
+    resp_array(&call->reply, now.n);
+    for (size_t i = 0; i < now.n; i++) {
+        resp_map(&call->reply, 5);
+        resp_text(&call->reply, "region");
+        resp_text(&call->reply, publish_region_name(call->server->publisher, i));
+        resp_text(&call->reply, "served");
+        resp_int(&call->reply, now.served[i]);
+        resp_text(&call->reply, "registered");
+        resp_int(&call->reply, now.present[i]);
+        resp_text(&call->reply, "expected");
+        resp_int(&call->reply, now.expected[i]);
+        resp_text(&call->reply, "answered_by");
+        write_shares(call, &now, i);
+    }
+    return COMMAND_REPLIED;
+}

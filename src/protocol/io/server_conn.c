@@ -1,0 +1,550 @@
+/* One connection of the rollcall protocol.
+ *
+ * The happy path: bytes come in, whole requests are run out of the read buffer without a copy, writes become events of
+ * the core, their replies arrive at the end of the turn, and one send carries all of them. An idle connection holds
+ * next to no buffers.
+ *
+ * A connection waits, and is not read meanwhile, so that TCP slows the client down:
+ *   - a request that reads while replies to its own writes are owed: it would not see them;
+ *   - a request for the cluster's state, until this node knows that;
+ *   - REPLY_FIFO_MAX requests on their way, or CONTROL_OUTPUT_SOFT bytes that the client has not read;
+ *   - the time that a turn has for requests is over.
+ * It goes on in a later turn (conn_resume), never from within the flush that freed it.
+ *
+ * What can go wrong: framing that is lost, and then the client is told and the connection ends; it lingers until the
+ * client has stopped sending, because closing a socket with unread bytes resets it and the client would never see why.
+ * A watcher that the history has overtaken, and a connection that there is no memory for, are dropped. */
+#include <errno.h>
+#include <netdb.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/socket.h>
+#include <unistd.h>
+
+#include "base/log.h"
+#include "net/acl.h"
+#include "protocol/io/server_private.h"
+#include "protocol/listing.h"
+#include "protocol/watch.h"
+
+#define AUTH_QUIET_MS   1000 /* between lines of the log about wrong passwords */
+#define UNKNOWN_MAX     4096 /* bytes of a request from whom wants a password: any AUTH, or HELLO */
+#define LOOK_EVERY      32   /* requests between looks at the clock, but after each that may be long */
+#define ERROR_ROOM      1024 /* for the error that says that a reply did not fit */
+#define WRITE_REPLY_MAX 320  /* bytes of the reply to a write */
+
+static void on_ready(struct ev_loop *loop, ev_io *io, int events);
+
+/* From its region it is told who is there. */
+static void note_address(struct command_client *client, int fd)
+{
+    struct sockaddr_storage peer = {0};
+    socklen_t len = sizeof(peer);
+
+    if (getpeername(fd, (struct sockaddr *)&peer, &len) != 0 ||
+        (peer.ss_family != AF_INET && peer.ss_family != AF_INET6))
+        return;
+    struct cookie_client from = acl_client(&peer, NULL);
+    memcpy(client->address, from.address, from.len);
+    client->address_len = (uint8_t)from.len;
+}
+
+struct conn *conn_new(struct control *control, int fd, uint32_t seat)
+{
+    struct conn *c = calloc(1, sizeof(*c));
+
+    if (c == NULL)
+        return NULL;
+    c->control = control;
+    c->seat = seat;
+    list_init(&c->touched);
+    list_init(&c->resuming);
+    list_init(&c->watching);
+    list_init(&c->closing);
+    list_init(&c->unknown);
+    if (control->server.password != NULL)
+        list_push(&control->unknown, &c->unknown);
+    buf_init(&c->in, 0);
+    buf_init(&c->out, control->limits.output_max + CONTROL_OUTPUT_SOFT);
+    reply_fifo_init(&c->owed);
+    command_client_init(&c->client, ++control->last_client);
+    note_address(&c->client, fd);
+    ev_io_init(&c->io, on_ready, fd, EV_READ);
+    ev_io_start(control->loop, &c->io);
+    return c;
+}
+
+void conn_free(struct conn *c)
+{
+    list_remove(&c->touched);
+    list_remove(&c->resuming);
+    list_remove(&c->watching);
+    list_remove(&c->closing);
+    list_remove(&c->unknown);
+    ev_io_stop(c->control->loop, &c->io);
+    close(c->io.fd);
+    buf_fini(&c->in);
+    buf_fini(&c->out);
+    reply_fifo_fini(&c->owed);
+    command_client_fini(&c->client);
+    free(c);
+}
+
+void conn_touch(struct conn *c)
+{
+    if (list_is_empty(&c->touched))
+        list_push(&c->control->touched, &c->touched);
+}
+
+const char *conn_peer(const struct conn *c, char out[CONN_PEER_MAX])
+{
+    struct sockaddr_storage addr;
+    socklen_t len = sizeof(addr);
+    char host[48], port[8];
+
+    if (getpeername(c->io.fd, (struct sockaddr *)&addr, &len) != 0 || addr.ss_family == AF_UNIX ||
+        getnameinfo((struct sockaddr *)&addr, len, host, sizeof(host), port, sizeof(port),
+                    NI_NUMERICHOST | NI_NUMERICSERV) != 0)
+        return strcpy(out, "unix");
+    (void)snprintf(out, CONN_PEER_MAX, addr.ss_family == AF_INET6 ? "[%s]:%s" : "%s:%s", host, port);
+    return out;
+}
+
+/* Drops a connection that cannot go on, at the end of the turn: its replies would be out of order or missing. */
+static void doom(struct conn *c)
+{
+    buf_reset(&c->out);
+    c->sent = 0;
+    reply_fifo_fini(&c->owed);
+    c->n_passed = 0;
+    listing_free(c->client.listing);
+    c->client.listing = NULL;
+    c->is_ending = c->is_eof = true;
+    c->has_frames = false;
+    conn_touch(c);
+}
+
+/* ── requests ── */
+
+/* What was written to `out` behind `mark` is a whole reply, or did not fit and becomes an error. */
+static void settle_reply(struct conn *c, struct buf *out, size_t mark)
+{
+    struct resp_writer w = conn_writer(c, out);
+
+    if (!out->failed)
+        return;
+    out->len = mark;
+    out->failed = false;
+    out->limit += ERROR_ROOM;
+    resp_error(&w, err_word(ERR_LIMIT), "the reply does not fit in the connection's output (output_max)");
+    out->limit -= ERROR_ROOM;
+}
+
+/* Replies that are known at once: to the output, or behind those that are owed. */
+static struct buf *reply_begin(struct conn *c, size_t *mark)
+{
+    struct buf *out = reply_fifo_is_empty(&c->owed) ? &c->out : &c->control->aside;
+
+    if (out == &c->control->aside) {
+        buf_reset(out);
+        out->limit = c->control->limits.output_max;
+    }
+    *mark = out->len;
+    return out;
+}
+
+static void reply_end(struct conn *c, struct buf *out, size_t mark)
+{
+    settle_reply(c, out, mark);
+    if (out->failed || (out != &c->out && reply_fifo_push_ready(&c->owed, out->data, out->len) != 0))
+        doom(c);
+    conn_touch(c);
+}
+
+static void reply_error(struct conn *c, const struct err *e)
+{
+    size_t mark;
+    struct buf *out = reply_begin(c, &mark);
+    struct resp_writer w = conn_writer(c, out);
+
+    resp_error(&w, err_word(e->code), e->text);
+    reply_end(c, out, mark);
+}
+
+/* Before any other event: their order is the order of the requests. */
+static void run_renewals(struct control *control)
+{
+    size_t n = control->n_renewals;
+
+    control->n_renewals = 0;
+    if (n > 0)
+        core_renewals(control->core, control->renewals, n, control->server.time);
+}
+
+/* The place of the reply: in the order of the requests, or, for another node, by the number that it gave. ERR_NOMEM. */
+static int owe_reply(struct conn *c, const struct event *ev, uint32_t *seq)
+{
+    if (!ev->is_passed)
+        return reply_fifo_push(&c->owed, ev->type, seq);
+    *seq = (uint32_t)ev->request;
+    c->n_passed++;
+    return 0;
+}
+
+static uint64_t request_number(const struct conn *c, uint32_t seq)
+{
+    return ((uint64_t)c->seat << (GENERATION_BITS + REPLY_SEQ_BITS)) |
+           ((uint64_t)c->control->seats[c->seat].generation << REPLY_SEQ_BITS) | seq;
+}
+
+static void run_event(struct conn *c, struct event *ev)
+{
+    struct control *control = c->control;
+    uint32_t seq;
+
+    if (ev->type != EVENT_RENEW || control->n_renewals == CONTROL_RENEWALS)
+        run_renewals(control);
+    if (owe_reply(c, ev, &seq) != 0) {
+        doom(c);
+    } else {
+        ev->request = request_number(c, seq);
+        if (ev->type == EVENT_RENEW)
+            control->renewals[control->n_renewals++] = *ev; /* holds nothing to release */
+        else
+            core_event(control->core, ev, control->server.time);
+    }
+    command_event_release(ev);
+}
+
+/* The reply comes by conn_answer, in some seconds. */
+static void run_test(struct conn *c, const char *name)
+{
+    const struct command_notifiers *n = c->control->server.notifiers;
+    uint32_t seq;
+
+    if (reply_fifo_push(&c->owed, EVENT_SYNC, &seq) != 0)
+        doom(c);
+    else
+        n->test(n->arg, name, request_number(c, seq));
+}
+
+/* One line a second: who may connect must not fill a disk. */
+static void log_auth_failure(struct conn *c)
+{
+    struct control *control = c->control;
+    uint64_t now_ms = control->server.time->mono_ms;
+    char peer[CONN_PEER_MAX];
+
+    if (c->client.auth_failures == c->auth_failures)
+        return;
+    control->counts.auth_failures++;
+    c->auth_failures = c->client.auth_failures;
+    if (now_ms < control->auth_quiet_until_ms)
+        return;
+    control->auth_quiet_until_ms = now_ms + AUTH_QUIET_MS;
+    log_event(LOG_LEVEL_WARN, "auth_failed", "client", conn_peer(c, peer), "so_far",
+              LOG_NUM((long long)control->counts.auth_failures), NULL);
+}
+
+/* The watch that a request has made, replaced or ended. */
+static void follow_watch(struct conn *c)
+{
+    struct control *control = c->control;
+    bool is_listed = !list_is_empty(&c->watching);
+
+    if (c->client.watch != NULL && !is_listed) {
+        list_push(&control->watching, &c->watching);
+        control->n_watching++;
+    } else if (c->client.watch == NULL && is_listed) {
+        list_remove(&c->watching);
+        control->n_watching--;
+    }
+}
+
+static void run_request(struct conn *c, const struct command *cmd, const struct resp_request *rq)
+{
+    size_t mark;
+    struct buf *out = reply_begin(c, &mark);
+    struct watch *watch = c->client.watch;
+    struct command_call call;
+    enum command_outcome outcome;
+
+    call.server = &c->control->server;
+    call.client = &c->client;
+    call.argv = rq->args;
+    call.argc = rq->n;
+    call.reply = conn_writer(c, out);
+    c->control->counts.requests++;
+    outcome = command_run(cmd, &call);
+    if (outcome == COMMAND_EVENT) {
+        run_event(c, &call.event);
+        return;
+    }
+    if (outcome == COMMAND_TEST) {
+        run_test(c, call.argv[2].text);
+        return;
+    }
+    reply_end(c, out, mark);
+    c->is_ending |= outcome == COMMAND_CLOSE;
+    log_auth_failure(c);
+    if (c->client.is_authenticated || c->client.is_node)
+        list_remove(&c->unknown);
+    if (c->client.watch != watch)
+        follow_watch(c);
+    if (c->client.watch != watch || c->client.listing != NULL)
+        conn_follow_streams(c);
+}
+
+/* The client has asked for as much as it may without reading, or everybody has to wait. */
+static bool must_wait(const struct conn *c)
+{
+    uint32_t n = reply_fifo_len(&c->owed) + c->n_passed;
+
+    return c->control->is_paused || n >= REPLY_FIFO_MAX || c->client.listing != NULL ||
+           conn_unsent(c) + c->owed.kept > CONTROL_OUTPUT_SOFT ||
+           (size_t)n * WRITE_REPLY_MAX > c->control->limits.output_max;
+}
+
+/* Framing is lost: whatever else comes is noise. */
+static void lose_framing(struct conn *c)
+{
+    c->control->counts.framing_errors++;
+    c->is_ending = true;
+}
+
+/* Must the request wait for replies? For those to earlier ones, if it reads; and if it is about the cluster's state,
+ * then for that of the event that asks for it. */
+static bool must_wait_for_replies(struct conn *c, const struct command *cmd, const struct resp_request *rq)
+{
+    if (cmd == NULL || (cmd->flags & COMMAND_READS) == 0)
+        return false;
+    const struct command_call call = {
+        .server = &c->control->server, .client = &c->client, .argv = rq->args, .argc = rq->n};
+    if (reply_fifo_is_empty(&c->owed) && c->sync == SYNC_NONE && command_is_consistent(cmd, &call)) {
+        struct event ev = {.type = EVENT_SYNC};
+        c->sync = SYNC_ASKED;
+        run_event(c, &ev);
+    }
+    return !reply_fifo_is_empty(&c->owed);
+}
+
+/* False: what it is about is not known, and the client has been told. */
+static bool has_synced(struct conn *c)
+{
+    bool has = c->sync != SYNC_FAILED;
+
+    c->sync = SYNC_NONE;
+    return has;
+}
+
+/* Who has not given the password makes nobody keep much for him. */
+static size_t request_max(const struct conn *c)
+{
+    size_t max = c->control->limits.line_max;
+
+    return list_is_empty(&c->unknown) || max < UNKNOWN_MAX ? max : UNKNOWN_MAX;
+}
+
+/* See run_requests, which runs the renewals that are left. */
+static size_t take_requests(struct conn *c, char *data, size_t len)
+{
+    struct resp_request *rq = &c->control->request;
+    size_t at = 0, n = 0;
+    bool looks = false; /* at the clock, before the next request; the first may always run */
+
+    c->is_waiting = c->waits_for_replies = false;
+    while (at < len && !c->is_ending) {
+        const struct command *cmd = NULL;
+        struct err e;
+        int r;
+
+        if (must_wait(c) || (looks && control_is_over(c->control))) {
+            c->is_waiting = true;
+            return at;
+        }
+        r = resp_parse(&c->progress, data + at, len - at, request_max(c), rq, &e);
+        if (r == ERR_MORE)
+            return at;
+        if (r == 0 && rq->n > 0) {
+            cmd = command_find(&rq->args[0]);
+            if (must_wait_for_replies(c, cmd, rq)) {
+                c->is_waiting = c->waits_for_replies = true;
+                return at;
+            }
+            r = resp_terminate(rq, command_takes_text(cmd), &e);
+            if (r == 0 && has_synced(c))
+                run_request(c, cmd, rq);
+            if (rq->is_inline)
+                run_renewals(c->control); /* before the next line puts its words in their place */
+        }
+        if (r != 0)
+            reply_error(c, &e);
+        if (r != 0 && rq->consumed == 0)
+            lose_framing(c);
+        at += rq->consumed;
+        c->control->has_run = true;
+        looks = ++n % LOOK_EVERY == 0 || (cmd != NULL && (cmd->flags & COMMAND_READS) != 0);
+    }
+    return c->is_ending ? len : at;
+}
+
+/* Runs the requests at data[0..len); returns how many bytes are done. */
+static size_t run_requests(struct conn *c, char *data, size_t len)
+{
+    size_t done = take_requests(c, data, len);
+
+    run_renewals(c->control);
+    return done;
+}
+
+/* ── reading ── */
+
+/* What a turn could not run is kept, and the memory given back when there is nothing left to keep. */
+static void run_kept(struct conn *c)
+{
+    size_t done = run_requests(c, (char *)c->in.data, c->in.len);
+
+    if (done == c->in.len)
+        buf_fini(&c->in);
+    else
+        buf_consume(&c->in, done);
+}
+
+static void take_bytes(struct conn *c, char *data, size_t len)
+{
+    bool has_kept = c->in.len > 0, is_over = control_is_over(c->control);
+    size_t done = has_kept || is_over ? 0 : run_requests(c, data, len);
+
+    if (done == len)
+        return;
+    buf_append(&c->in, data + done, len - done);
+    if (c->in.failed)
+        doom(c);
+    else if (is_over)
+        c->is_waiting = true;
+    else if (has_kept)
+        run_kept(c);
+}
+
+void conn_finish(struct conn *c)
+{
+    buf_fini(&c->in);
+    c->is_waiting = false;
+    c->is_ending = true;
+    conn_touch(c);
+}
+
+void conn_resume(struct conn *c)
+{
+    run_kept(c);
+    conn_touch(c);
+}
+
+static void on_ready(struct ev_loop *loop, ev_io *io, int events)
+{
+    struct conn *c = CONTAINER_OF(io, struct conn, io);
+    struct control *control = c->control;
+    ssize_t n;
+
+    conn_touch(c);
+    if ((events & EV_READ) == 0)
+        return;
+    n = recv(io->fd, control->read_buffer, sizeof(control->read_buffer), 0);
+    if (n > 0 && !c->is_ending)
+        take_bytes(c, control->read_buffer, (size_t)n);
+    else if (n == 0)
+        c->is_eof = true;
+    else if (n < 0 && errno != EAGAIN && errno != EINTR)
+        doom(c);
+}
+
+/* ── replies ── */
+
+void conn_reply(struct conn *c, uint32_t seq, const struct effect *reply)
+{
+    struct resp_writer w = conn_writer(c, &c->out);
+
+    if (c->n_passed > 0) {
+        c->n_passed--;
+        command_pass_reply(seq, reply, &w);
+        if (c->out.failed)
+            doom(c);
+        conn_touch(c);
+        return;
+    }
+    if (c->sync == SYNC_ASKED) /* nothing else is owed */
+        c->sync = reply->u.reply.code == 0 ? SYNC_DONE : SYNC_FAILED;
+    if (reply_fifo_fill(&c->owed, seq, reply, &w) != 0 || c->out.failed)
+        doom(c);
+    conn_touch(c);
+}
+
+void conn_answer(struct conn *c, uint32_t seq, void (*write)(struct resp_writer *w, const void *arg), const void *arg)
+{
+    struct buf text;
+    struct resp_writer w = conn_writer(c, &text), out = conn_writer(c, &c->out);
+
+    buf_init(&text, c->control->limits.output_max);
+    write(&w, arg);
+    if (text.failed || reply_fifo_fill_ready(&c->owed, seq, text.data, text.len, &out) != 0 || c->out.failed)
+        doom(c);
+    buf_fini(&text);
+    conn_touch(c);
+}
+
+static void want_events(struct conn *c)
+{
+    bool is_lingering = !list_is_empty(&c->closing);
+    bool reads = !c->is_eof && !c->is_waiting && (!c->is_ending || is_lingering);
+    int events = (reads ? EV_READ : 0) | (conn_unsent(c) > 0 ? EV_WRITE : 0);
+
+    if (events == (c->io.events & (EV_READ | EV_WRITE)) && (events == 0) == !ev_is_active(&c->io))
+        return;
+    ev_io_stop(c->control->loop, &c->io);
+    ev_io_set(&c->io, c->io.fd, events);
+    if (events != 0)
+        ev_io_start(c->control->loop, &c->io);
+}
+
+/* All is sent that will be: releases the connection, or lets it linger until the peer has stopped sending too. */
+static void end(struct conn *c)
+{
+    struct control *control = c->control;
+
+    if (c->is_eof || shutdown(c->io.fd, SHUT_WR) != 0) {
+        control_release(c);
+        return;
+    }
+    if (list_is_empty(&c->closing)) {
+        c->linger_until_ms = control->server.time->mono_ms + CONTROL_LINGER_MS;
+        list_push(&control->lingering, &c->closing);
+        buf_fini(&c->in);
+        buf_fini(&c->out);
+        control_linger(control);
+    }
+    want_events(c);
+}
+
+void conn_flush(struct conn *c)
+{
+    if (!conn_write(c)) {
+        control_release(c);
+        return;
+    }
+    if (c->is_waiting && !must_wait(c) && list_is_empty(&c->resuming) &&
+        (reply_fifo_is_empty(&c->owed) || !c->waits_for_replies)) {
+        list_push(&c->control->resuming, &c->resuming);
+        control_again(c->control);
+    }
+    if (conn_unsent(c) == 0 && reply_fifo_is_empty(&c->owed) && c->n_passed == 0 && c->client.listing == NULL &&
+        (c->is_ending || (c->is_eof && !c->is_waiting))) {
+        end(c);
+        return;
+    }
+    if (c->has_frames && conn_unsent(c) < CONTROL_OUTPUT_SOFT) {
+        conn_touch(c);
+        control_again(c->control);
+    }
+    want_events(c);
+}

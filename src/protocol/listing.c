@@ -1,0 +1,228 @@
+/* Writes the reply to LIST piece by piece.
+ *
+ * The happy path: the array's length is known when the list begins, and written first; then item after item, behind the
+ * cursor, as many as the budget allows. Most lists are done in one piece.
+ *
+ * What can go wrong: services, or instances, go before their turn. The array then ends with as many nulls, because its
+ * length was promised. Those that come meanwhile may take their places. */
+#include "protocol/listing.h"
+
+#include <stdlib.h>
+
+#include "resolver/instances.h"
+
+#define MS_PER_S 1000
+
+struct listing {
+    struct registry_cursor cursor;
+    uint64_t left; /* items of the array still to be written */
+    bool has_begun, is_of_services;
+};
+
+/* Seconds until then; 0: it has come, or never comes. */
+static uint64_t until_s(uint64_t now_ms, uint64_t then_ms)
+{
+    return then_ms > now_ms && then_ms != UINT64_MAX ? (then_ms - now_ms + MS_PER_S - 1) / MS_PER_S : 0;
+}
+
+/* Only of a service that has one. */
+static void write_spilling(struct resp_writer *w, const struct publisher *p, const struct service *s, size_t n)
+{
+    const char *name;
+    if (n == 0)
+        return;
+    resp_text(w, "spilling");
+    resp_array(w, n);
+    for (size_t i = 0; (name = publish_region_name(p, i)) != NULL; i++)
+        if (publish_is_spilling(s, i))
+            resp_text(w, name);
+}
+
+#define SERVICE_FIELDS 5 /* beside one per state, and the regions that spill over */
+
+static void write_service(struct resp_writer *w, const struct publisher *p, const struct service *s, uint64_t now_ms)
+{
+    size_t n_spilling = 0;
+    for (size_t i = 0; publish_region_name(p, i) != NULL; i++)
+        n_spilling += publish_is_spilling(s, i);
+    resp_map(w, SERVICE_FIELDS + STATE_LOST - STATE_STARTING + 1 + (n_spilling > 0));
+    resp_field_text(w, "name", s->name);
+    resp_field_int(w, "registered", s->n_registered);
+    resp_field_int(w, "served", service_in_answers(s));
+    for (enum instance_state state = STATE_STARTING; state <= STATE_LOST; state++)
+        resp_field_int(w, instance_state_name(state), s->by_state[state]);
+    resp_field_int(w, "revision", s->revision);
+    resp_field_int(w, "guard", until_s(now_ms, service_guard_end_ms(s)));
+    write_spilling(w, p, s, n_spilling);
+}
+
+static uint64_t since_s(uint64_t now_ms, uint64_t then_ms)
+{
+    return now_ms > then_ms ? (now_ms - then_ms) / MS_PER_S : 0;
+}
+
+static void write_checks(struct resp_writer *w, const struct instance *i, uint64_t now_ms)
+{
+    resp_array(w, instance_n_checks(i));
+    for (size_t n = 0; n < instance_n_checks(i); n++) {
+        const struct check_state *c = &i->checks->states[n];
+        resp_map(w, 5);
+        resp_field_text(w, "check", i->checks->specs[n].text);
+        resp_field_text(w, "from", i->desc->n_checks > 0 ? "instance" : "service");
+        resp_field_text(w, "status", check_status_name(c->status));
+        resp_field_int(w, "since", since_s(now_ms, c->since_ms));
+        resp_field_text(w, "output", c->output);
+    }
+}
+
+static void write_description(struct resp_writer *w, const struct description *d)
+{
+    resp_text(w, "tags");
+    resp_array(w, d->n_tags);
+    for (size_t i = 0; i < d->n_tags; i++)
+        resp_text(w, d->more->tags[i]);
+    resp_text(w, "meta");
+    resp_map(w, d->n_meta);
+    for (size_t i = 0; i < d->n_meta; i++)
+        resp_field_text(w, d->more->meta[i].key, d->more->meta[i].value);
+    resp_text(w, "ports");
+    resp_array(w, d->n_ports);
+    for (size_t i = 0; i < d->n_ports; i++) {
+        resp_array(w, 3);
+        resp_text(w, d->more->ports[i].name);
+        resp_int(w, d->more->ports[i].number);
+        resp_text(w, d->more->ports[i].is_udp ? "udp" : "tcp");
+    }
+}
+
+/* Only of an instance that has them. `in`: where it is taken to be. */
+static void write_regions(struct resp_writer *w, const struct description *d, const char *in)
+{
+    const struct description_regions *r = description_regions(d);
+    char address[ADDRESS_TEXT_MAX];
+    if (r->name != NULL)
+        resp_field_text(w, "region", r->name);
+    if (in != NULL)
+        resp_field_text(w, "in_region", in);
+    if (r->n_addresses == 0)
+        return;
+    resp_text(w, "region_addresses");
+    resp_map(w, r->n_addresses);
+    for (size_t i = 0; i < r->n_addresses; i++)
+        resp_field_text(w, r->addresses[i].region, region_address_text(&r->addresses[i], address));
+}
+
+/* How long its lease lasts still, or who knows that. A node of a cluster lets it go a little later than it promised. */
+static void write_lease_end(struct resp_writer *w, const struct instance *i, uint64_t now_ms)
+{
+    if (i->owner != NULL) {
+        resp_field_text(w, "owner", i->owner->name);
+        return;
+    }
+    uint64_t left_s = until_s(now_ms, i->deadline_ms), lease_s = (i->desc->lease_ms + MS_PER_S - 1) / MS_PER_S;
+
+    resp_text(w, "left");
+    if (i->deadline_ms == UINT64_MAX)
+        resp_null(w);
+    else
+        resp_int(w, left_s < lease_s ? left_s : lease_s);
+}
+
+/* What the name of its host stands for, and why that is not known, or may be no longer true. */
+static void write_host(struct resp_writer *w, const struct command_server *s, const struct instance *i)
+{
+    const struct host_addresses *a = registry_addresses(s->registry, i);
+    const char *why = residents_why(s->residents, i);
+    char text[ONE_ADDRESS_TEXT_MAX];
+    resp_text(w, "resolved");
+    resp_array(w, a != NULL ? a->n_v4 + a->n_v6 : 0);
+    for (unsigned n = 0; a != NULL && host_addresses_text(a, n, text) != NULL; n++)
+        resp_text(w, text);
+    resp_field_text(w, "unresolved", why != NULL ? why : "");
+}
+
+#define INSTANCE_FIELDS 17 /* beside `file` of one that a file defines, two of one with a host name, and its regions */
+
+static void write_instance(struct resp_writer *w, const struct command_server *s, const struct instance *i)
+{
+    const struct description *d = i->desc;
+    const char *file = registry_file(s->registry, i), *region = publish_region_of(s->publisher, i);
+    uint64_t now_ms = s->time->now_ms;
+    char address[ADDRESS_TEXT_MAX];
+
+    resp_map(w, INSTANCE_FIELDS + (file != NULL) + (d->has_host ? 2 : 0) + (description_regions(d)->name != NULL) +
+                    (region != NULL) + (description_regions(d)->n_addresses > 0));
+    resp_field_text(w, "id", d->id);
+    resp_field_text(w, "address", description_address(d, address));
+    resp_field_int(w, "port", d->port);
+    resp_field_text(w, "state", instance_state_name(i->state));
+    resp_field_int(w, "served", instance_is_served(i));
+    resp_field_int(w, "state_left", until_s(now_ms, instance_state_end_ms(i)));
+    resp_field_int(w, "weight", d->weight);
+    resp_field_int(w, "priority", d->priority);
+    write_description(w, d);
+    write_regions(w, d, region);
+    resp_field_int(w, "lease", (d->lease_ms + MS_PER_S - 1) / MS_PER_S);
+    resp_field_int(w, "lease_ms", d->lease_ms);
+    write_lease_end(w, i, now_ms);
+    resp_field_int(w, "registered", since_s(now_ms, i->registered_ms));
+    resp_field_int(w, "revision", i->revision);
+    if (file != NULL)
+        resp_field_text(w, "file", file);
+    if (d->has_host)
+        write_host(w, s, i);
+    resp_text(w, "checks");
+    write_checks(w, i, now_ms);
+}
+
+/* ── the list ── */
+
+int listing_new(const struct command_server *s, const char *service, struct listing **out)
+{
+    struct service *of = service != NULL ? registry_service(s->registry, service) : NULL;
+    struct listing *l = calloc(1, sizeof(*l));
+    struct registry_counts counts;
+
+    if (l == NULL)
+        return ERR_NOMEM;
+    registry_counts(s->registry, &counts);
+    l->is_of_services = service == NULL;
+    l->left = service == NULL ? counts.services : of != NULL ? of->n_registered : 0;
+    registry_walk(s->registry, of, &l->cursor);
+    *out = l;
+    return 0;
+}
+
+void listing_free(struct listing *l)
+{
+    if (l == NULL)
+        return;
+    registry_walk_end(&l->cursor);
+    free(l);
+}
+
+static void write_next(struct listing *l, const struct command_server *s, struct resp_writer *out)
+{
+    const struct service *service = l->is_of_services ? registry_walk_service(&l->cursor) : NULL;
+    const struct instance *i = l->is_of_services ? NULL : registry_walk_instance(&l->cursor);
+
+    if (service != NULL)
+        write_service(out, s->publisher, service, s->time->now_ms);
+    else if (i != NULL)
+        write_instance(out, s, i);
+    else
+        resp_null(out);
+}
+
+bool listing_pump(struct listing *l, const struct command_server *s, struct resp_writer *out, size_t budget)
+{
+    size_t end;
+
+    if (!l->has_begun)
+        resp_array(out, l->left);
+    l->has_begun = true;
+    end = out->out->len + budget;
+    for (; l->left > 0 && out->out->len < end && !out->out->failed; l->left--)
+        write_next(l, s, out);
+    return l->left == 0 || out->out->failed;
+}

@@ -1,0 +1,167 @@
+/* Bytes of the questions that nodes ask each other. The happy path is a RENEW and two numbers back. What can go wrong:
+ * bytes that are no answer. Then nobody can say where the next one begins, and the connection has to go. */
+#include "protocol/peer_codec.h"
+
+#include <stdio.h>
+#include <string.h>
+
+#include "protocol/resp_write.h"
+#include "registry/check.h"
+
+#define ANSWER_LINE_MAX 1024 /* bytes; an error has at most ERR_TEXT_MAX and its word */
+#define MS_PER_S        1000
+
+void passed_write_node(struct buf *out, const char *own_name, const char *token)
+{
+    struct resp_writer w = {.out = out};
+
+    resp_array(&w, 3);
+    resp_text(&w, "NODE");
+    resp_text(&w, own_name);
+    resp_text(&w, token);
+}
+
+void passed_write(struct buf *out, uint32_t number, const struct peer_question *q)
+{
+    struct resp_writer w = {.out = out};
+    char digits[16];
+    bool is_report = q->status != CHECK_NONE;
+
+    (void)snprintf(digits, sizeof(digits), "%u", number);
+    resp_array(&w, !is_report ? 5 : q->note != NULL ? 7 : 6);
+    resp_text(&w, "PASS");
+    resp_text(&w, digits);
+    resp_text(&w, is_report ? "REPORT" : "RENEW");
+    resp_text(&w, q->service);
+    resp_text(&w, q->id);
+    if (is_report)
+        resp_text(&w, check_status_name(q->status));
+    if (is_report && q->note != NULL)
+        resp_text(&w, q->note);
+}
+
+/* ── answers ── */
+
+struct reader {
+    const char *at, *end;
+    int code; /* 0, ERR_MORE or ERR_FORMAT; sticky */
+};
+
+/* A line without its end; NULL: there is none yet. */
+static const char *read_line(struct reader *r, size_t *len)
+{
+    const char *begin = r->at, *lf;
+
+    if (r->code != 0)
+        return NULL;
+    lf = memchr(begin, '\n', (size_t)(r->end - begin));
+    if (lf == NULL) {
+        r->code = r->end - begin > ANSWER_LINE_MAX ? ERR_FORMAT : ERR_MORE;
+        return NULL;
+    }
+    *len = (size_t)(lf - begin);
+    r->at = lf + 1;
+    if (*len < 2 || lf[-1] != '\r') {
+        r->code = ERR_FORMAT;
+        return NULL;
+    }
+    (*len)--;
+    return begin;
+}
+
+/* The number behind the type byte of a line. */
+static uint32_t line_number(struct reader *r, const char *line, size_t len)
+{
+    uint64_t n = 0;
+
+    for (size_t i = 1; i < len; i++) {
+        if (line[i] < '0' || line[i] > '9' || n > UINT32_MAX / 10)
+            r->code = ERR_FORMAT;
+        n = n * 10 + (uint64_t)(line[i] - '0');
+    }
+    if (len < 2 || n > UINT32_MAX)
+        r->code = ERR_FORMAT;
+    return r->code == 0 ? (uint32_t)n : 0;
+}
+
+static uint32_t read_number(struct reader *r, char type)
+{
+    size_t len;
+    const char *line = read_line(r, &len);
+
+    if (line != NULL && line[0] != type)
+        r->code = ERR_FORMAT;
+    return r->code == 0 ? line_number(r, line, len) : 0;
+}
+
+/* "-MOVED text" */
+static void take_error(const char *line, size_t len, struct err *out)
+{
+    static const int codes[] = {ERR_MOVED, ERR_NOLEASE, ERR_BADARG, ERR_NOAUTH};
+    size_t word = 1;
+    int code = ERR_UNAVAILABLE;
+
+    while (word < len && line[word] != ' ')
+        word++;
+    for (size_t i = 0; i < sizeof(codes) / sizeof(codes[0]); i++) {
+        const char *known = err_word(codes[i]);
+        if (strlen(known) == word - 1 && memcmp(line + 1, known, word - 1) == 0)
+            code = codes[i];
+    }
+    while (word < len && line[word] == ' ')
+        word++;
+    (void)err_set(out, code, "%.*s", (int)(len - word), line + word);
+}
+
+static void read_token(struct reader *r, struct passed_answer *out)
+{
+    size_t len, wanted = read_number(r, '$');
+    const char *line = read_line(r, &len);
+
+    if (r->code != 0 || len != wanted || len >= sizeof(out->text)) {
+        r->code = r->code != 0 ? r->code : ERR_FORMAT;
+        return;
+    }
+    out->is_token = true;
+    memcpy(out->text, line, len);
+    out->text[len] = '\0';
+}
+
+static void read_result(struct reader *r, struct passed_answer *out)
+{
+    size_t len;
+    const char *line = read_line(r, &len);
+
+    if (line == NULL)
+        return;
+    if (line[0] == '-') {
+        take_error(line, len, &out->refused);
+    } else if (line[0] == ':') {
+        uint64_t ms = (uint64_t)line_number(r, line, len) * MS_PER_S;
+        out->lease_ms = ms < UINT32_MAX ? (uint32_t)ms : UINT32_MAX;
+    } else {
+        r->code = ERR_FORMAT;
+    }
+}
+
+int passed_read(const char *data, size_t len, struct passed_answer *out)
+{
+    struct reader r = {.at = data, .end = data + len};
+
+    *out = (struct passed_answer){.number = 0};
+    if (len == 0)
+        return ERR_MORE;
+    if (data[0] == '*') {
+        if (read_number(&r, '*') != 2 && r.code == 0)
+            r.code = ERR_FORMAT;
+        out->number = read_number(&r, ':');
+        read_result(&r, out);
+    } else if (data[0] == '$') {
+        read_token(&r, out);
+    } else if (data[0] == '-') {
+        read_result(&r, out);
+    } else {
+        r.code = ERR_FORMAT;
+    }
+    return r.code != 0 ? r.code : (int)(r.at - data);
+}

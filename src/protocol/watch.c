@@ -1,0 +1,335 @@
+/* Turns the history of changes into frames for one reader, as many as fit.
+ *
+ * The happy path: the reader is current; a change comes, one frame is written, the revision moves. A new reader without
+ * a revision first gets every instance in "snapshot" frames. A registry may be larger than what a connection may have
+ * in its output, so the snapshot stops when the budget is used up and goes on from there.
+ *
+ * What can go wrong: the history has lost what comes next, WATCH_LOST. */
+#include "protocol/watch.h"
+
+#include <fnmatch.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/json.h"
+#include "base/list.h"
+#include "notify/alert_event.h"
+
+#define SCAN_MAX     4096 /* changes looked at per call: most may be of other services */
+#define FRAME_FIELDS 10
+
+struct channel {
+    char *name; /* as subscribed; owned, `folded` is in the same block */
+    char *folded;
+    bool is_pattern;
+};
+
+struct watch {
+    bool is_subscription, is_of_events, in_snapshot, owes_live;
+    uint64_t revision;                  /* what happened up to it is written; of events: the number of a notice */
+    char service[SERVICE_NAME_MAX + 1]; /* WATCH: the only one, folded; "": all */
+    struct registry_cursor walk;        /* in_snapshot */
+    struct channel *channels;           /* owned */
+    size_t n_channels, cap;
+};
+
+static int new_watch(const struct command_server *s, struct watch **out)
+{
+    struct watch *w = calloc(1, sizeof(*w));
+
+    if (w == NULL)
+        return ERR_NOMEM;
+    w->revision = registry_revision(s->registry);
+    *out = w;
+    return 0;
+}
+
+static int new_stream(const struct command_server *s, const char *service, struct watch **out)
+{
+    if (new_watch(s, out) != 0)
+        return ERR_NOMEM;
+    if (service != NULL && strlen(service) < sizeof((*out)->service))
+        (void)label_fold(service, (*out)->service);
+    (*out)->owes_live = true;
+    return 0;
+}
+
+int watch_new_events(const struct command_server *s, const char *service, uint64_t from, struct watch **out)
+{
+    if (new_stream(s, service, out) != 0)
+        return ERR_NOMEM;
+    (*out)->is_of_events = true;
+    (*out)->revision = from;
+    return 0;
+}
+
+static void end_snapshot(struct watch *w)
+{
+    if (w->in_snapshot)
+        registry_walk_end(&w->walk);
+    w->in_snapshot = false;
+}
+
+int watch_new(const struct command_server *s, const char *service, const uint64_t *from, struct watch **out)
+{
+    struct watch *w;
+
+    if (new_stream(s, service, &w) != 0)
+        return ERR_NOMEM;
+    w->in_snapshot = from == NULL || *from > w->revision || !changes_reach(s->changes, *from);
+    if (w->in_snapshot)
+        registry_walk(s->registry, service != NULL ? registry_service(s->registry, service) : NULL, &w->walk);
+    else
+        w->revision = *from;
+    *out = w;
+    return 0;
+}
+
+int watch_new_subscription(const struct command_server *s, struct watch **out)
+{
+    if (new_watch(s, out) != 0)
+        return ERR_NOMEM;
+    (*out)->is_subscription = true;
+    return 0;
+}
+
+void watch_free(struct watch *w)
+{
+    if (w == NULL)
+        return;
+    end_snapshot(w);
+    for (size_t i = 0; i < w->n_channels; i++)
+        free(w->channels[i].name);
+    free(w->channels);
+    free(w);
+}
+
+bool watch_is_subscription(const struct watch *w)
+{
+    return w != NULL && w->is_subscription;
+}
+
+/* ── channels ── */
+
+static struct channel *find_channel(const struct watch *w, const char *name, bool is_pattern)
+{
+    for (size_t i = 0; i < w->n_channels; i++)
+        if (w->channels[i].is_pattern == is_pattern && strcmp(w->channels[i].name, name) == 0)
+            return &w->channels[i];
+    return NULL;
+}
+
+int watch_subscribe(struct watch *w, const char *name, bool is_pattern)
+{
+    size_t len = strlen(name) + 1;
+
+    if (find_channel(w, name, is_pattern) != NULL)
+        return 0;
+    if (w->n_channels == WATCH_CHANNELS_MAX)
+        return ERR_LIMIT;
+    if (w->n_channels == w->cap) {
+        size_t cap = w->cap == 0 ? 4 : w->cap * 2;
+        struct channel *channels = realloc(w->channels, cap * sizeof(*channels));
+        if (channels == NULL)
+            return ERR_NOMEM;
+        w->channels = channels;
+        w->cap = cap;
+    }
+    char *text = malloc(2 * len);
+    if (text == NULL)
+        return ERR_NOMEM;
+    memcpy(text, name, len);
+    w->channels[w->n_channels++] =
+        (struct channel){.name = text, .folded = label_fold(name, text + len), .is_pattern = is_pattern};
+    return 0;
+}
+
+void watch_unsubscribe(struct watch *w, const char *name, bool is_pattern)
+{
+    struct channel *c = find_channel(w, name, is_pattern);
+
+    if (c == NULL)
+        return;
+    free(c->name);
+    *c = w->channels[--w->n_channels];
+}
+
+size_t watch_n_channels(const struct watch *w)
+{
+    return w->n_channels;
+}
+
+const char *watch_any_channel(const struct watch *w, bool is_pattern)
+{
+    for (size_t i = 0; i < w->n_channels; i++)
+        if (w->channels[i].is_pattern == is_pattern)
+            return w->channels[i].name;
+    return NULL;
+}
+
+/* ── frames ── */
+
+static void write_frame(struct resp_writer *w, const char *type, const char *kind, const struct change *c)
+{
+    char address[ADDRESS_TEXT_MAX];
+
+    resp_push(w, FRAME_FIELDS);
+    resp_text(w, type);
+    resp_int(w, c->revision);
+    resp_text(w, kind);
+    resp_text(w, c->service);
+    resp_text(w, c->desc->id);
+    resp_text(w, instance_state_name(c->old_state));
+    resp_text(w, instance_state_name(c->new_state));
+    resp_text(w, description_address(c->desc, address));
+    resp_int(w, c->desc->port);
+    resp_int(w, c->wall_us);
+}
+
+static void write_live(struct resp_writer *w, uint64_t revision)
+{
+    resp_push(w, 2);
+    resp_text(w, "live");
+    resp_int(w, revision);
+}
+
+static void write_json(struct buf *out, const struct change *c)
+{
+    struct json j = json_begin(out, false);
+
+    json_open(&j, NULL, '{');
+    change_json(&j, change_kind_name(c->kind), c);
+    json_close(&j, '}');
+}
+
+#define JSON_MAX 1024 /* bytes; names and an address, all bounded */
+
+static bool channel_matches(const struct channel *c, const char *folded)
+{
+    if (c->is_pattern)
+        return fnmatch(c->folded, folded, 0) == 0;
+    return strcmp(c->folded, "*") == 0 || strcmp(c->folded, folded) == 0;
+}
+
+static void write_messages(struct watch *w, struct resp_writer *out, const struct change *c)
+{
+    char folded[SERVICE_NAME_MAX + 1];
+    struct buf json;
+
+    (void)label_fold(c->service, folded);
+    buf_init(&json, JSON_MAX);
+    for (size_t i = 0; i < w->n_channels; i++) {
+        const struct channel *ch = &w->channels[i];
+        if (!channel_matches(ch, folded))
+            continue;
+        if (json.len == 0)
+            write_json(&json, c);
+        resp_push(out, ch->is_pattern ? 4 : 3);
+        resp_text(out, ch->is_pattern ? "pmessage" : "message");
+        resp_text(out, ch->name);
+        if (ch->is_pattern)
+            resp_text(out, c->service);
+        resp_bulk(out, (const char *)json.data, json.len);
+    }
+    if (json.failed)
+        out->out->failed = true;
+    buf_fini(&json);
+}
+
+static void write_change(struct watch *w, struct resp_writer *out, const struct change *c)
+{
+    char folded[SERVICE_NAME_MAX + 1];
+
+    if (w->is_subscription) {
+        write_messages(w, out, c);
+        return;
+    }
+    if (w->service[0] != '\0' && strcmp(label_fold(c->service, folded), w->service) != 0)
+        return;
+    write_frame(out, "change", change_kind_name(c->kind), c);
+}
+
+/* ── the snapshot ── */
+
+/* NULL: that was all. */
+static const struct instance *next_present(struct watch *w)
+{
+    const struct instance *i;
+
+    while ((i = registry_walk_instance(&w->walk)) == NULL)
+        if (w->service[0] != '\0' || registry_walk_service(&w->walk) == NULL)
+            return NULL;
+    return i;
+}
+
+/* False: the budget is used up. */
+static bool write_snapshot(struct watch *w, const struct command_server *s, struct resp_writer *out, size_t end)
+{
+    const struct instance *i;
+
+    while (w->in_snapshot) {
+        if (out->out->len >= end || out->out->failed)
+            return false;
+        if ((i = next_present(w)) == NULL) {
+            end_snapshot(w);
+            break;
+        }
+        struct change c = change_present(i, s->time->wall_us);
+        write_frame(out, "snapshot", "present", &c);
+    }
+    return true;
+}
+
+bool watch_is_lost(const struct watch *w, const struct command_server *s)
+{
+    return !w->is_of_events && !changes_reach(s->changes, w->revision);
+}
+
+static enum watch_result pump_events(struct watch *w, const struct command_server *s, struct resp_writer *out,
+                                     size_t end)
+{
+    const struct notice *n;
+
+    while ((n = notices_after(s->notices, w->revision)) != NULL) {
+        if (out->out->len >= end || out->out->failed)
+            return WATCH_MORE;
+        w->revision = n->number;
+        if (!notice_is_of(n, w->service))
+            continue;
+        resp_push(out, 3);
+        resp_text(out, "event");
+        resp_int(out, n->number);
+        command_write_notice(out, n);
+    }
+    if (w->owes_live)
+        write_live(out, w->revision);
+    w->owes_live = false;
+    return WATCH_CURRENT;
+}
+
+enum watch_result watch_pump(struct watch *w, const struct command_server *s, struct resp_writer *out, size_t budget)
+{
+    size_t end = out->out->len + budget;
+    const struct change *c;
+    unsigned scanned = 0;
+
+    if (w->is_of_events)
+        return pump_events(w, s, out, end);
+    if (watch_is_lost(w, s))
+        return WATCH_LOST;
+    if (!write_snapshot(w, s, out, end))
+        return WATCH_MORE;
+    while ((c = changes_after(s->changes, w->revision)) != NULL) {
+        if (out->out->len >= end || out->out->failed || scanned++ == SCAN_MAX)
+            return WATCH_MORE;
+        write_change(w, out, c);
+        w->revision = c->revision;
+    }
+    if (registry_revision(s->registry) > w->revision)
+        w->revision = registry_revision(s->registry); /* changes that are not of an instance */
+    if (w->owes_live) {
+        w->owes_live = false;
+        write_live(out, w->revision);
+    }
+    return WATCH_CURRENT;
+}

@@ -1,0 +1,292 @@
+/* The names of addresses: PTR records for the instances that are there, whatever their state.
+ *
+ *     question ──► answers->addresses: is anybody there? ──► want ──► pub_reverse: a node, built from who is there
+ *
+ * The name has a node only while it is asked for: KEPT_MS after it was wanted it goes, and the next question wants it
+ * again, so nobody has to follow the leases of who is in it: the bound of its TTLs is low at worst. Each change of an
+ * instance at the address builds it again with the turn. A static name of the same spelling wins.
+ *
+ * What can go wrong is memory: a name stays marked, serves what it served, and is tried again; an instance that could
+ * not be noted is taken from the registry again with its service. */
+#include "publish/private.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#include "dns/reverse.h"
+
+#define KEPT_MS     5000
+#define FORGET_TURN 4096 /* names that go in a turn at most */
+#define LOOKED_MAX  1000 /* instances at an address, among which the first ones are searched */
+#define BYTES_MAX   400  /* of records: with the longest question and OPT they fit into DNS_UDP_MIN */
+
+struct pub_reverse {
+    struct map_node node; /* in publisher->reverse.names */
+    struct list link;     /* in publisher->reverse.kept */
+    struct list marked;   /* in publisher->reverse.marked while it is to be built */
+    uint64_t until_ms;
+    struct answer_node *published; /* the world's, as is its body; NULL: not yet */
+    struct dns_name name;
+};
+
+/* ── addresses ── */
+
+struct reverse_address {
+    uint8_t bytes[REVERSE_ADDRESS_MAX];
+    size_t len; /* 4 or 16; 0: none */
+    uint32_t hash;
+};
+
+static struct reverse_address address_new(const struct publisher *p, const void *bytes, size_t len)
+{
+    struct reverse_address a = {.len = len, .hash = addresses_hash(bytes, len, p->answers->key)};
+    memcpy(a.bytes, bytes, len);
+    return a;
+}
+
+/* Returns how many the description has; it may be NULL. */
+static size_t addresses_of(const struct publisher *p, const struct description *d, struct reverse_address out[2])
+{
+    size_t n = 0;
+    if (d != NULL && d->has_v4)
+        out[n++] = address_new(p, d->v4, sizeof(d->v4));
+    if (d != NULL && d->has_v6)
+        out[n++] = address_new(p, d->more->v6, sizeof(d->more->v6));
+    return n;
+}
+
+static struct reverse_address address_read(const struct publisher *p, const struct dns_name *name)
+{
+    uint8_t bytes[REVERSE_ADDRESS_MAX];
+    size_t len = reverse_read(name->wire, name->len, bytes);
+    return address_new(p, bytes, len);
+}
+
+static bool has_address(const struct description *d, const struct reverse_address *a)
+{
+    if (d == NULL || (a->len == sizeof(d->v4) ? !d->has_v4 : !d->has_v6))
+        return false;
+    return memcmp(a->bytes, a->len == sizeof(d->v4) ? d->v4 : d->more->v6, a->len) == 0;
+}
+
+/* ── who is there ── */
+
+static struct pub_reverse *find(const struct publisher *p, const struct reverse_address *a)
+{
+    for (struct map_node *at = map_first(&p->reverse.names, a->hash); at != NULL; at = map_next(at)) {
+        struct pub_reverse *r = CONTAINER_OF(at, struct pub_reverse, node);
+        struct reverse_address own = address_read(p, &r->name);
+        if (own.len == a->len && memcmp(own.bytes, a->bytes, a->len) == 0)
+            return r;
+    }
+    return NULL;
+}
+
+struct search {
+    struct reverse_address address;
+    const struct instance **found; /* in order of registration */
+    size_t n, n_looked;
+};
+
+static bool search_each(void *arg, struct instance *i)
+{
+    struct search *s = arg;
+    bool is_found = has_address(i->desc, &s->address) && !i->service->is_hidden;
+    size_t at = s->n;
+    for (; is_found && at > 0 && s->found[at - 1]->order > i->order; at--)
+        if (at < REVERSE_MAX)
+            s->found[at] = s->found[at - 1];
+    if (is_found && at < REVERSE_MAX)
+        s->found[at] = i;
+    s->n += is_found && s->n < REVERSE_MAX;
+    return ++s->n_looked < LOOKED_MAX;
+}
+
+size_t pub_reverse_members(struct publisher *p, const struct dns_name *name, const struct instance **out)
+{
+    const struct world *w = publisher_world(p);
+    struct search s = {.address = address_read(p, name), .found = out};
+    if (s.address.len == 0)
+        return 0;
+    addresses_each(&p->answers->addresses, s.address.hash, search_each, &s);
+    p->visits += s.n_looked;
+    const struct pub_reverse *r = find(p, &s.address);
+    bool is_hidden = (r == NULL || r->published == NULL) && w != NULL && world_has_static(p->answers, w, name, false);
+    return is_hidden ? 0 : s.n;
+}
+
+/* ── what is asked for ── */
+
+static void mark(struct publisher *p, const struct reverse_address *a)
+{
+    struct pub_reverse *r = p->reverse.names.len > 0 ? find(p, a) : NULL;
+    if (r != NULL && list_is_empty(&r->marked))
+        list_push(&p->reverse.marked, &r->marked);
+}
+
+int pub_reverse_want(struct publisher *p, const struct dns_name *name)
+{
+    struct reverse_address a = address_read(p, name);
+    struct pub_reverse *r = find(p, &a);
+    if (r == NULL) {
+        r = calloc(1, sizeof(*r));
+        if (r == NULL)
+            return ERR_NOMEM;
+        r->name = *name;
+        list_init(&r->link);
+        map_insert(&p->reverse.names, &r->node, a.hash);
+        list_push(&p->reverse.marked, &r->marked);
+    }
+    r->until_ms = p->now_ms + KEPT_MS;
+    list_remove(&r->link);
+    list_push(&p->reverse.kept, &r->link);
+    return 0;
+}
+
+static void forget(struct publisher *p, struct pub_reverse *r)
+{
+    map_remove(&p->reverse.names, &r->node);
+    list_remove(&r->link);
+    list_remove(&r->marked);
+    free(r);
+}
+
+void pub_reverse_forget(struct publisher *p)
+{
+    while (!list_is_empty(&p->reverse.kept))
+        forget(p, CONTAINER_OF(p->reverse.kept.next, struct pub_reverse, link));
+}
+
+/* ── instances come and go ── */
+
+int pub_reverse_attach(struct publisher *p, const struct instance *i)
+{
+    struct reverse_address at[2];
+    int rc = 0;
+    for (size_t k = 0, n = addresses_of(p, i->desc, at); k < n && rc == 0; k++) {
+        rc = addresses_add(&p->answers->addresses, at[k].hash, i, &p->answers->batch);
+        mark(p, &at[k]);
+    }
+    return rc;
+}
+
+void pub_reverse_detach(struct publisher *p, const struct instance *i, const struct description *old,
+                        const struct description *now)
+{
+    struct reverse_address at[2];
+    for (size_t k = 0, n = addresses_of(p, old, at); k < n; k++) {
+        if (has_address(now, &at[k]))
+            continue;
+        addresses_remove(&p->answers->addresses, at[k].hash, i, &p->answers->batch);
+        mark(p, &at[k]);
+    }
+}
+
+void pub_reverse_changed(struct publisher *p, const struct instance *i)
+{
+    struct reverse_address at[2];
+    for (size_t k = 0, n = addresses_of(p, i->desc, at); k < n; k++)
+        mark(p, &at[k]);
+}
+
+/* ── building ── */
+
+static void unpublish(struct publisher *p, struct world *w, struct pub_reverse *r)
+{
+    if (r->published != NULL) {
+        struct answer_body *body = atomic_load_explicit(&r->published->body, memory_order_relaxed);
+        world_unpublish(p->answers, w, r->published);
+        retire(&p->answers->batch, &body->retired);
+    }
+    forget(p, r);
+}
+
+/* Where the names of instances are that addresses lead to: the first domain that is no reverse zone; NULL: none. */
+static const struct dns_name *target_apex(const struct world *w)
+{
+    for (size_t d = 0; d < w->n_domains; d++)
+        if (!w->domains[d].is_reverse)
+            return &w->domains[d].apex;
+    return NULL;
+}
+
+/* As many records as stay small. */
+static void fill_source(struct publisher *p, const struct dns_name *apex, const struct instance *const *members,
+                        size_t n)
+{
+    struct body_source *s = &p->source;
+    body_source_reset(s);
+    struct body_set_source *set = body_source_set(s, DNS_PTR, UINT32_MAX);
+    if (set == NULL)
+        return;
+    set->order = ORDER_FIXED;
+    for (size_t k = 0, len = 0; k < n; k++) {
+        const struct instance *i = members[k];
+        uint32_t ttl_s = i->service->policy.ttl_s > p->ttl_floor_s ? i->service->policy.ttl_s : p->ttl_floor_s;
+        struct dns_name target;
+        if (!pub_target_suffix(&target, i->service, apex) ||
+            dns_name_prepend(&target, i->desc->id, strlen(i->desc->id)) != 0)
+            continue; /* cannot be with the limits of names and domains */
+        len += RR_FIXED + target.len;
+        struct body_rr *rr = len <= BYTES_MAX ? body_source_rr(s) : NULL;
+        if (rr == NULL)
+            return;
+        buf_append(&s->bytes, target.wire, target.len);
+        body_source_end(s, rr);
+        set->ttl_s = ttl_s < set->ttl_s ? ttl_s : set->ttl_s;
+        s->lapse_ms = pub_lapse_of(i) < s->lapse_ms ? pub_lapse_of(i) : s->lapse_ms;
+    }
+}
+
+static int publish(struct publisher *p, struct world *w, struct pub_reverse *r)
+{
+    struct node_state state = {0};
+    int rc = body_new(&p->source, &state.body);
+    if (rc != 0)
+        return rc;
+    if (r->published != NULL) {
+        struct answer_body *old = atomic_load_explicit(&r->published->body, memory_order_relaxed);
+        world_set(p->answers, r->published, &state);
+        retire(&p->answers->batch, &old->retired);
+        return 0;
+    }
+    const struct world_domain *d = world_domain_of(w, r->name.wire, r->name.len);
+    rc = world_acquire(p->answers, w, d != NULL ? &d->apex : &r->name, &r->name, 0, &state, &r->published);
+    if (rc != 0)
+        body_free(state.body);
+    return rc;
+}
+
+static int build(struct publisher *p, struct world *w, struct pub_reverse *r)
+{
+    const struct instance *members[REVERSE_MAX];
+    const struct dns_name *apex = target_apex(w);
+    size_t n = apex != NULL ? pub_reverse_members(p, &r->name, members) : 0;
+    p->visits++;
+    if (n == 0) {
+        unpublish(p, w, r);
+        return 0;
+    }
+    fill_source(p, apex, members, n);
+    int rc = publish(p, w, r);
+    if (rc == 0)
+        list_remove(&r->marked);
+    return rc;
+}
+
+int pub_reverse_flush(struct publisher *p, struct world *w)
+{
+    int rc = 0;
+    for (int n = 0; n < FORGET_TURN && pub_reverse_next_ms(p) <= p->now_ms; n++)
+        unpublish(p, w, CONTAINER_OF(p->reverse.kept.next, struct pub_reverse, link));
+    while (!list_is_empty(&p->reverse.marked) && rc == 0)
+        rc = build(p, w, CONTAINER_OF(p->reverse.marked.next, struct pub_reverse, marked));
+    return rc;
+}
+
+uint64_t pub_reverse_next_ms(const struct publisher *p)
+{
+    if (list_is_empty(&p->reverse.kept))
+        return UINT64_MAX;
+    return CONTAINER_OF(p->reverse.kept.next, struct pub_reverse, link)->until_ms;
+}

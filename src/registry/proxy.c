@@ -1,0 +1,237 @@
+/* Requests and writes in a registry that shares its store with those of other nodes: what is decided differently there.
+ *
+ * The happy path: a renewal comes to a node that does not keep the lease. It goes to the owner as STORE_PASS, and what
+ * the owner says is the reply. All else is a write, as ever.
+ *
+ * What can go wrong; each time the request is decided again, from what is there then, TRIES_MAX times at most:
+ * - The owner cannot be reached: this node writes itself into the instance as its owner, and goes on as such.
+ * - The owner says that it is not, or nobody has heard of the instance: this copy may be behind. STORE_SYNC waits until
+ * it has all that was committed before; only then is "no such instance" true.
+ * - Somebody else's write came first (replica.c).
+ * A store that takes nothing keeps a request for seconds, and those for the same instance stand in line behind it. Who
+ * has waited for WAIT_MS is refused when its turn comes.
+ *
+ * An own delete whose outcome is unknown may still come to pass. A renewal is acknowledged then only after the instance
+ * was written again, which that delete cannot survive. A write that was not done changes nothing, whoever wanted it:
+ * what the registry wants by itself it wants again RETRY_MS later. */
+#include "registry/private.h"
+
+#define TRIES_MAX 5
+#define WAIT_MS   5000 /* so long a request waits for its turn: whoever asks has given up by then, or soon will */
+
+static const char paused[] =
+    "this node has lost touch with the others, so it can promise nothing; try again, or another node";
+static const char unknown[] = "the store does not say what others have changed; nothing was done, try again";
+
+/* ── starting ── */
+
+static int refuse(struct registry *r, struct op *op, int code, const char *why, struct effects *out)
+{
+    reply_error(r, out, op->request, code, "%s", why);
+    op_free(r, op);
+    return 1;
+}
+
+/* Does it keep the lease, or feed the checks, without another change? */
+static bool is_renewal(const struct op *op)
+{
+    const struct entry *e = op->entry;
+    if (op->cause == OP_REGISTER)
+        return e->pub.state != STATE_LOST && description_is_same(e->pub.desc, op->desc);
+    return op->cause == OP_RENEW || op->cause == OP_REPORT;
+}
+
+/* A renewal that is one: this node becomes the owner, or an own delete must be defeated. */
+static bool is_written(const struct op *op)
+{
+    const struct entry *e = op->entry;
+    if (e->pub.owner == NULL)
+        return e->is_undecided;
+    return e->pub.owner == op->absent || op->tie != NULL;
+}
+
+/* Would the answer rest on something that others may have changed? */
+static bool needs_sync(const struct op *op)
+{
+    const struct entry *e = op->entry;
+    if (op->sync != SYNC_NONE)
+        return op->sync == SYNC_WANTED;
+    if (op->cause == OP_REGISTER) /* "that is what is registered" */
+        return entry_is_registered(e) && is_renewal(op) && !is_written(op);
+    return !entry_is_registered(e) || (op->cause == OP_DRAIN && op->is_draining == e->pub.is_draining);
+}
+
+static int take(struct registry *r, struct op *op, uint64_t now_ms, struct effects *out)
+{
+    int rc = put_again(r, op, now_ms, out);
+    return rc == 0 ? 1 : rc;
+}
+
+static int adopt(struct registry *r, struct op *op, uint64_t now_ms, struct effects *out)
+{
+    const struct entry *e = op->entry;
+    if (!r->is_paused && entry_is_registered(e) && e->pub.owner == op->absent)
+        return take(r, op, now_ms, out);
+    op_free(r, op); /* another one was faster, or it is gone */
+    return 1;
+}
+
+int shared_start(struct registry *r, struct op *op, uint64_t now_ms, struct effects *out)
+{
+    struct entry *e = op->entry;
+    struct owner *owner = e->pub.owner;
+    bool is_there = entry_is_registered(e);
+    if (op->cause == OP_ADOPT)
+        return adopt(r, op, now_ms, out);
+    if (r->is_paused)
+        return refuse(r, op, ERR_UNAVAILABLE, paused, out);
+    if (op->n_tries > TRIES_MAX)
+        return refuse(r, op, ERR_UNAVAILABLE, "the nodes do not agree on this instance yet; try again", out);
+    if (op->request != 0 && now_ms - op->since_ms > WAIT_MS)
+        return refuse(r, op, ERR_UNAVAILABLE, "earlier requests for this instance still wait for the store; try again",
+                      out);
+    if (op->is_passed && (!is_there || owner != NULL))
+        return refuse(r, op, ERR_MOVED, "this node does not keep the lease", out);
+    if (needs_sync(op)) {
+        op_persist(r, op, STORE_SYNC, out);
+        return 1;
+    }
+    if (!is_there || !is_renewal(op))
+        return 0;
+    if (is_written(op))
+        return take(r, op, now_ms, out);
+    if (owner != NULL)
+        op_persist(r, op, STORE_PASS, out);
+    return owner != NULL;
+}
+
+/* ── what became of it ── */
+
+/* What the owner of the instance has said. True: it is decided again. */
+static bool answered(struct registry *r, struct op *op, const struct store_news *news, struct effects *out)
+{
+    if (news->kind != NEWS_DONE) {
+        op->absent = op->entry->pub.owner;
+        return true;
+    }
+    if (news->code == ERR_MOVED || news->code == ERR_NOLEASE) {
+        op->sync = SYNC_WANTED;
+        return true;
+    }
+    if (news->code != 0) {
+        reply_error(r, out, op->request, news->code, "%s", news->text);
+        return false;
+    }
+    struct effect *at = reply_ok(r, out, op->request);
+    at->u.reply.lease_ms = op->cause != OP_REPORT ? news->lease_ms : 0;
+    if (op->cause == OP_REGISTER) {
+        at->u.reply.desc = r->dead_desc = op->desc; /* until the next step */
+        op->desc = NULL;
+    }
+    return false;
+}
+
+static const char *failure(const struct op *op, enum store_news_kind kind)
+{
+    if (op->kind == STORE_SYNC)
+        return unknown;
+    if (kind == NEWS_UNDECIDED)
+        return "the store does not say whether it was done: it may have been, or may yet be; try again";
+    return op->cause == OP_REPORT ? "the store did not take the new state yet; it is offered again"
+                                  : "the store did not take the change; nothing has changed, try again";
+}
+
+static void not_done(struct registry *r, const struct op *op, enum store_news_kind kind, uint64_t now_ms,
+                     struct effects *out)
+{
+    struct entry *e = op->entry;
+    e->is_undecided |= kind == NEWS_UNDECIDED && op->kind == STORE_DELETE;
+    e->retry_ms = now_ms + RETRY_MS;
+    reply_error(r, out, op->request, ERR_UNAVAILABLE, "%s", failure(op, kind));
+}
+
+/* True: it is decided again. A REPORT was written only to become the owner, who now decides; and a lease is not
+ * promised by a node that may be behind: another one may keep it by now, from an earlier time on. */
+static bool done(struct registry *r, struct op *op, const struct store_news *news, uint64_t now_ms, struct effects *out)
+{
+    struct entry *e = op->entry;
+    size_t from = out->n;
+    uint64_t request = op->request;
+    bool is_put = op->kind == STORE_PUT, is_taken = is_put && e->pub.owner != NULL;
+    bool is_open = is_put && (op->cause == OP_REPORT || r->is_paused);
+    shared_revision(r, news->revision);
+    if (is_put)
+        entry_own(e, NULL);
+    op->request = is_open ? 0 : request;
+    op_apply(r, op, news, now_ms, out);
+    op->request = request;
+    if (is_taken)
+        checks_presume(e->pub.checks, op->state);
+    e->pub.revision = op->kind == STORE_DELETE && op->hold_ms == 0 ? 0 : news->revision;
+    e->is_undecided = false;
+    shared_tell(r, out, from);
+    return is_open;
+}
+
+bool shared_over(struct registry *r, struct op *op, const struct store_news *news, uint64_t now_ms, struct effects *out)
+{
+    bool is_open = false;
+    if (op->entry == NULL) {
+        if (news->kind == NEWS_DONE)
+            reply_ok(r, out, op->request);
+        else
+            reply_error(r, out, op->request, ERR_UNAVAILABLE, "%s", unknown);
+        op_free(r, op);
+        return true;
+    }
+    if (op->kind == STORE_PASS)
+        is_open = answered(r, op, news, out);
+    else if (news->kind != NEWS_DONE)
+        not_done(r, op, news->kind, now_ms, out);
+    else if (op->kind != STORE_SYNC)
+        is_open = done(r, op, news, now_ms, out);
+    else {
+        op->sync = SYNC_DONE;
+        is_open = true;
+    }
+    if (is_open)
+        op_again(r, op, now_ms, out);
+    return is_open;
+}
+
+/* ── waiting for others without a change ── */
+
+int sync_event(struct registry *r, const struct event *ev, struct effects *out)
+{
+    struct op *op;
+    int rc = effects_reserve(out, 1, 1);
+    if (rc == 0 && !r->options.is_shared) {
+        reply_ok(r, out, ev->request); /* a store of its own tells a registry nothing that it does not know */
+        return 0;
+    }
+    if (rc == 0 && r->is_paused) {
+        reply_error(r, out, ev->request, ERR_UNAVAILABLE, "%s", paused);
+        return 0;
+    }
+    if (rc == 0)
+        rc = op_new(OP_SYNC, NULL, ev->request, &op);
+    if (rc != 0)
+        return rc;
+    struct store_op *to = &op_send(r, op, STORE_SYNC, out)->u.persist;
+    to->service = to->id = "";
+    return 0;
+}
+
+void syncs_free(struct registry *r)
+{
+    if (r->ops.buckets == NULL) /* never came to be */
+        return;
+    for (struct map_node *n = map_each(&r->ops, NULL), *next; n != NULL; n = next) {
+        struct op *op = CONTAINER_OF(n, struct op, node);
+        next = map_each(&r->ops, n);
+        if (op->entry == NULL) {
+            map_remove(&r->ops, n);
+            op_free(r, op);
+        }
+    }
+}

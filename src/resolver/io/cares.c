@@ -1,0 +1,421 @@
+/* c-ares on libev.
+ *
+ * The happy path: before the loop polls, names that are due become lookups, each of two questions; c-ares names the
+ * sockets that it wants watched; what has ended is gathered, and given to the followers after c-ares has returned. A
+ * channel of c-ares asks always the same servers, so each route has its own.
+ *
+ * What can go wrong: c-ares calls back from within any of its functions, also from the one that begins a lookup, and
+ * must not be called from there: a callback only notes, and puts a lookup that is over into a list. The servers change:
+ * the channels are replaced, and what they leave undone is asked again. No memory for a watcher: the lookup ends by its
+ * timeout. */
+#include "config.h" /* _GNU_SOURCE */
+#include "resolver/io/cares.h"
+
+#include <ares.h>
+#include <netdb.h>
+#include <netinet/in.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/clock.h"
+#include "base/log.h"
+
+#define TIMEOUT_MS  2000 /* of the first try; c-ares doubles it */
+#define TRIES       2
+#define BATCH       32 /* begun in a turn: each reads the hosts file */
+#define SLEEP_MAX_S 3600.
+#define TOLD_MAX    10 /* while more names fail, the log does not name each */
+
+struct channel {
+    struct resolver *owner;
+    ares_channel ares; /* NULL: nobody has asked yet */
+};
+
+struct resolver {
+    struct ev_loop *loop;
+    struct hosts *hosts;
+    struct forward_options o;
+    struct channel channels[FORWARD_ROUTES_MAX]; /* by route */
+    struct list sockets, lookups, over;
+    ev_prepare prepare;
+    ev_timer timer;
+};
+
+struct watched { /* a socket of c-ares */
+    struct list link;
+    struct channel *channel;
+    ev_io io;
+};
+
+struct question { /* for the addresses of one family */
+    struct lookup *lookup;
+    int status;
+    struct ares_addrinfo *found;
+};
+
+struct lookup {
+    struct list link; /* in resolver->lookups, or ->over */
+    struct resolver *owner;
+    struct host *host;
+    unsigned n_open; /* questions on their way */
+    struct question v4, v6;
+    struct host_addresses in_file; /* if it has any, nobody was asked */
+};
+
+/* ── what c-ares calls ── */
+
+static void on_answer(void *arg, int status, int timeouts, struct ares_addrinfo *found)
+{
+    struct question *q = arg;
+    struct lookup *l = q->lookup;
+    q->status = status;
+    q->found = found;
+    if (--l->n_open > 0)
+        return;
+    list_remove(&l->link);
+    list_push(&l->owner->over, &l->link);
+}
+
+static void on_io(struct ev_loop *loop, ev_io *io, int events);
+
+static struct watched *watched_find(struct channel *c, int fd)
+{
+    struct resolver *r = c->owner;
+    for (struct list *at = r->sockets.next; at != &r->sockets; at = at->next)
+        if (CONTAINER_OF(at, struct watched, link)->io.fd == fd)
+            return CONTAINER_OF(at, struct watched, link);
+    struct watched *w = malloc(sizeof(*w));
+    if (w == NULL)
+        return NULL;
+    w->channel = c;
+    ev_io_init(&w->io, on_io, fd, 0);
+    list_push(&r->sockets, &w->link);
+    return w;
+}
+
+static void set_socket(void *arg, ares_socket_t fd, int is_read, int is_written)
+{
+    struct channel *c = arg;
+    struct watched *w = watched_find(c, fd);
+    if (w == NULL)
+        return;
+    ev_io_stop(c->owner->loop, &w->io);
+    if (!is_read && !is_written) {
+        list_remove(&w->link);
+        free(w);
+        return;
+    }
+    ev_io_set(&w->io, fd, (is_read ? EV_READ : 0) | (is_written ? EV_WRITE : 0));
+    ev_io_start(c->owner->loop, &w->io);
+}
+
+/* ── channels ── */
+
+/* A link-local server needs its interface, which c-ares cannot be told here: it is left out. */
+static int set_servers(const struct forward_options *o, uint32_t servers, ares_channel ares)
+{
+    struct ares_addr_port_node nodes[FORWARD_SERVERS_MAX], *first = NULL, **end = &first;
+    memset(nodes, 0, sizeof(nodes));
+    for (size_t i = 0; i < o->n_servers; i++) {
+        const struct forward_server *s = &o->servers[i];
+        if ((servers >> i & 1) == 0 || s->scope != 0)
+            continue;
+        nodes[i].family = s->is_v6 ? AF_INET6 : AF_INET;
+        memcpy(&nodes[i].addr, s->address, s->is_v6 ? 16 : 4);
+        nodes[i].udp_port = nodes[i].tcp_port = s->port;
+        *end = &nodes[i];
+        end = &nodes[i].next;
+    }
+    return ares_set_servers_ports(ares, first);
+}
+
+static int open_channel(struct channel *c, uint32_t servers)
+{
+    struct ares_options o = {
+        .timeout = TIMEOUT_MS,
+        .tries = TRIES,
+        .lookups = (char[]){"b"}, /* DNS only: see is_in_file */
+        .ndomains = 0,
+        .sock_state_cb = set_socket,
+        .sock_state_cb_data = c,
+    };
+    int mask = ARES_OPT_TIMEOUTMS | ARES_OPT_TRIES | ARES_OPT_LOOKUPS | ARES_OPT_DOMAINS | ARES_OPT_SOCK_STATE_CB;
+    int status = ares_init_options(&c->ares, &o, mask);
+    if (status != ARES_SUCCESS) {
+        c->ares = NULL;
+        return status;
+    }
+    status = set_servers(&c->owner->o, servers, c->ares);
+    if (status != ARES_SUCCESS) {
+        ares_destroy(c->ares);
+        c->ares = NULL;
+    }
+    return status;
+}
+
+/* Of the route that the name is in. */
+static int channel_get(struct resolver *r, const char *name, ares_channel *out)
+{
+    struct dns_name wire;
+    if (dns_name_parse(name, &wire, NULL) != 0)
+        return ARES_EBADNAME;
+    dns_name_fold_exact(&wire);
+    const struct forward_route *route = forward_route_find(&r->o, wire.wire, wire.len);
+    if (route == NULL)
+        return ARES_ESERVFAIL;
+    struct channel *c = &r->channels[route - r->o.routes];
+    int status = c->ares == NULL ? open_channel(c, route->servers) : ARES_SUCCESS;
+    *out = c->ares;
+    return status;
+}
+
+static void close_channels(struct resolver *r)
+{
+    for (size_t i = 0; i < FORWARD_ROUTES_MAX; i++) {
+        if (r->channels[i].ares != NULL)
+            ares_destroy(r->channels[i].ares); /* ends its lookups and unwatches its sockets */
+        r->channels[i].ares = NULL;
+    }
+}
+
+/* ── answers ── */
+
+static const char *reason(int status)
+{
+    switch (status) {
+    case ARES_ENOTFOUND:
+        return "there is no such name";
+    case ARES_SUCCESS:
+    case ARES_ENODATA:
+        return "it has no address";
+    case ARES_ETIMEOUT:
+    case ARES_ESERVFAIL:    /* also if there are no servers */
+    case ARES_ECONNREFUSED: /* also when they all fail */
+        return "no name server could tell";
+    }
+    return ares_strerror(status);
+}
+
+static uint32_t lower(uint32_t ttl_s, int other_s)
+{
+    return other_s >= 0 && (uint32_t)other_s < ttl_s ? (uint32_t)other_s : ttl_s;
+}
+
+/* Returns whether nobody could tell. */
+static bool read_question(const struct question *q, struct host_answer *out)
+{
+    if (q->status != ARES_SUCCESS)
+        return q->status != ARES_ENOTFOUND && q->status != ARES_ENODATA;
+    for (const struct ares_addrinfo_node *n = q->found->nodes; n != NULL; n = n->ai_next) {
+        const struct sockaddr_in6 *v6 = (const void *)n->ai_addr;
+        const struct sockaddr_in *v4 = (const void *)n->ai_addr;
+        bool is_v6 = n->ai_family == AF_INET6;
+        host_addresses_add(&out->addresses, is_v6, is_v6 ? v6->sin6_addr.s6_addr : (const uint8_t *)&v4->sin_addr);
+        out->ttl_s = lower(out->ttl_s, n->ai_ttl);
+    }
+    for (const struct ares_addrinfo_cname *n = q->found->cnames; n != NULL; n = n->next)
+        out->ttl_s = lower(out->ttl_s, n->ttl);
+    return false;
+}
+
+static void read_answer(const struct lookup *l, struct host_answer *out)
+{
+    *out = (struct host_answer){.addresses = l->in_file, .ttl_s = UINT32_MAX};
+    if (host_addresses_has_any(&l->in_file)) {
+        out->ttl_s = 0;
+        return;
+    }
+    out->lacks_v4 = read_question(&l->v4, out);
+    out->lacks_v6 = read_question(&l->v6, out);
+    out->why = reason(out->lacks_v6 ? l->v6.status : l->v4.status);
+}
+
+static void tell_log(const struct resolver *r, const char *name, const char *why, enum host_turn turn)
+{
+    struct hosts_counts n;
+    hosts_counts(r->hosts, &n);
+    if (turn == HOST_GOES_ON || n.failing > TOLD_MAX)
+        return;
+    if (turn == HOST_IS_WELL_AGAIN)
+        log_event(LOG_LEVEL_INFO, "host_resolved", "name", name, NULL);
+    else
+        log_event(LOG_LEVEL_WARN, "host_unresolved", "name", name, "why", why, NULL);
+    if (turn == HOST_BEGINS_TO_FAIL && n.failing == TOLD_MAX)
+        log_event(LOG_LEVEL_WARN, "hosts_unresolved", "why", "many names fail: further ones are not told", NULL);
+}
+
+static void give(struct resolver *r)
+{
+    while (!list_is_empty(&r->over)) {
+        struct lookup *l = CONTAINER_OF(r->over.next, struct lookup, link);
+        struct host_answer a;
+        char name[HOST_NAME_LEN_MAX + 2];
+        list_remove(&l->link);
+        if (l->v4.status == ARES_EDESTRUCTION || l->v6.status == ARES_EDESTRUCTION) {
+            hosts_again(r->hosts, l->host);
+        } else {
+            read_answer(l, &a);
+            strcpy(name, hosts_name(l->host)); /* it may be forgotten with its last follower */
+            tell_log(r, name, a.why, hosts_done(r->hosts, l->host, &a, clock_mono_ms()));
+        }
+        ares_freeaddrinfo(l->v4.found);
+        ares_freeaddrinfo(l->v6.found);
+        free(l);
+    }
+}
+
+/* ── lookups ── */
+
+/* What the hosts file has of a name is all that there is of it, as for everything else on this host. c-ares would look
+ * further for the family that is not there. */
+static bool is_in_file(struct lookup *l, ares_channel ares)
+{
+    static const int families[] = {AF_INET, AF_INET6};
+    struct hostent *found;
+    for (int i = 0; i < 2; i++) {
+        if (ares_gethostbyname_file(ares, hosts_name(l->host), families[i], &found) != ARES_SUCCESS)
+            continue;
+        for (char **at = found->h_addr_list; *at != NULL; at++)
+            host_addresses_add(&l->in_file, i == 1, (const uint8_t *)*at);
+        ares_free_hostent(found);
+    }
+    return host_addresses_has_any(&l->in_file);
+}
+
+/* Without any, c-ares 1.18 loses the memory of each question. */
+static bool has_servers(ares_channel ares)
+{
+    struct ares_addr_node *all = NULL;
+    bool has_any = ares_get_servers(ares, &all) == ARES_SUCCESS && all != NULL;
+    ares_free_data(all);
+    return has_any;
+}
+
+static void begin(struct resolver *r, struct host *host)
+{
+    static const struct ares_addrinfo_hints v4 = {.ai_flags = ARES_AI_NOSORT,
+                                                  .ai_family = AF_INET,
+                                                  .ai_socktype = SOCK_STREAM},
+                                            v6 = {.ai_flags = ARES_AI_NOSORT,
+                                                  .ai_family = AF_INET6,
+                                                  .ai_socktype = SOCK_STREAM};
+    struct lookup *l = calloc(1, sizeof(*l));
+    ares_channel ares = NULL;
+    if (l == NULL) {
+        hosts_again(r->hosts, host);
+        return;
+    }
+    l->owner = r;
+    l->host = host;
+    l->n_open = 2;
+    l->v4.lookup = l->v6.lookup = l;
+    list_push(&r->lookups, &l->link);
+    int status = channel_get(r, hosts_name(host), &ares);
+    bool is_known = status == ARES_SUCCESS && is_in_file(l, ares);
+    if (status == ARES_SUCCESS && !is_known && !has_servers(ares))
+        status = ARES_ESERVFAIL;
+    if (status != ARES_SUCCESS || is_known) {
+        on_answer(&l->v4, status, 0, NULL);
+        on_answer(&l->v6, status, 0, NULL);
+    } else {
+        ares_getaddrinfo(ares, hosts_name(host), NULL, &v4, on_answer, &l->v4);
+        ares_getaddrinfo(ares, hosts_name(host), NULL, &v6, on_answer, &l->v6);
+    }
+}
+
+/* ── the loop ── */
+
+static void on_io(struct ev_loop *loop, ev_io *io, int events)
+{
+    const struct watched *w = CONTAINER_OF(io, struct watched, io);
+    struct resolver *r = w->channel->owner;
+    int fd = io->fd; /* c-ares may close it, and `io` is gone then */
+    ares_process_fd(w->channel->ares, events & EV_READ ? fd : ARES_SOCKET_BAD,
+                    events & EV_WRITE ? fd : ARES_SOCKET_BAD);
+    give(r);
+}
+
+static void on_timer(struct ev_loop *loop, ev_timer *timer, int events)
+{
+    struct resolver *r = timer->data;
+    for (size_t i = 0; i < r->o.n_routes; i++)
+        if (r->channels[i].ares != NULL)
+            ares_process_fd(r->channels[i].ares, ARES_SOCKET_BAD, ARES_SOCKET_BAD);
+    give(r);
+}
+
+static double sleep_s(const struct resolver *r)
+{
+    uint64_t next_ms = hosts_next_ms(r->hosts), now_ms = clock_mono_ms();
+    double s = !list_is_empty(&r->over) || next_ms <= now_ms ? 0.
+               : next_ms == UINT64_MAX                       ? SLEEP_MAX_S
+                                                             : (double)(next_ms - now_ms) / 1e3;
+    struct timeval t;
+    for (size_t i = 0; !list_is_empty(&r->lookups) && i < r->o.n_routes; i++) {
+        if (r->channels[i].ares == NULL || ares_timeout(r->channels[i].ares, NULL, &t) == NULL)
+            continue;
+        double ares_s = (double)t.tv_sec + (double)t.tv_usec / 1e6;
+        s = ares_s < s ? ares_s : s;
+    }
+    return s;
+}
+
+static void on_prepare(struct ev_loop *loop, ev_prepare *prepare, int events)
+{
+    struct resolver *r = prepare->data;
+    struct host *due[BATCH];
+    size_t n = hosts_due(r->hosts, clock_mono_ms(), due, BATCH);
+    for (size_t i = 0; i < n; i++)
+        begin(r, due[i]);
+    ev_timer_stop(loop, &r->timer);
+    ev_timer_set(&r->timer, sleep_s(r), 0.);
+    ev_timer_start(loop, &r->timer);
+}
+
+/* ── life ── */
+
+int resolver_new(struct ev_loop *loop, struct hosts *hosts, struct resolver **out)
+{
+    struct resolver *r = calloc(1, sizeof(*r));
+    if (r == NULL || ares_library_init(ARES_LIB_INIT_ALL) != ARES_SUCCESS) {
+        free(r);
+        return ERR_NOMEM;
+    }
+    r->loop = loop;
+    r->hosts = hosts;
+    for (size_t i = 0; i < FORWARD_ROUTES_MAX; i++)
+        r->channels[i].owner = r;
+    list_init(&r->sockets);
+    list_init(&r->lookups);
+    list_init(&r->over);
+    ev_prepare_init(&r->prepare, on_prepare);
+    ev_set_priority(&r->prepare, EV_MINPRI); /* after the turn's: it may have begun to follow names */
+    ev_timer_init(&r->timer, on_timer, 0., 0.);
+    r->prepare.data = r->timer.data = r;
+    ev_prepare_start(loop, &r->prepare);
+    *out = r;
+    return 0;
+}
+
+void resolver_free(struct resolver *r)
+{
+    if (r == NULL)
+        return;
+    close_channels(r);
+    give(r);
+    ev_prepare_stop(r->loop, &r->prepare);
+    ev_timer_stop(r->loop, &r->timer);
+    ares_library_cleanup();
+    free(r);
+}
+
+void resolver_configure(struct resolver *r, const struct forward_options *o)
+{
+    bool is_same = r->o.n_servers == o->n_servers && r->o.n_routes == o->n_routes &&
+                   memcmp(r->o.servers, o->servers, sizeof(o->servers)) == 0 &&
+                   memcmp(r->o.routes, o->routes, sizeof(o->routes)) == 0;
+    if (is_same)
+        return;
+    close_channels(r); /* what they leave undone is given back from the loop */
+    r->o = *o;
+}

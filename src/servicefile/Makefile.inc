@@ -1,0 +1,19 @@
+noinst_LIBRARIES += libservicefile.a
+libservicefile_a_SOURCES = \
+	src/servicefile/check.c \
+	src/servicefile/file.c \
+	src/servicefile/file.h \
+	src/servicefile/instance.c \
+	src/servicefile/json_pos.c \
+	src/servicefile/json_pos.h \
+	src/servicefile/reader.c \
+	src/servicefile/reader.h \
+	src/servicefile/reconcile.c \
+	src/servicefile/reconcile.h
+
+noinst_LIBRARIES += libservicefile_io.a
+libservicefile_io_a_SOURCES = \
+	src/servicefile/io/module.c \
+	src/servicefile/io/module.h \
+	src/servicefile/io/watch.c \
+	src/servicefile/io/watch.h

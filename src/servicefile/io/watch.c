@@ -1,0 +1,290 @@
+/* Reading and watching the folder of service files.
+ *
+ * The happy path: an editor writes a temporary and renames it, or writes in place and closes; inotify tells, and after
+ * a moment without further news, or after a longer one with, `changed` is called once. The reader reads all files
+ * again: they are few and small, and it knows by their bytes which of them are others. So no event need be understood,
+ * none can be missed by an overflow, and the swap of a link (Kubernetes) is like any other change.
+ *
+ * What can go wrong: the folder is deleted, renamed, made again or made later: the folder above is watched, too, and
+ * both watches are made anew before each reading. A file that grows while it is read gives a text that is no JSON; its
+ * close is told, and it is read again. */
+#include "config.h" /* _GNU_SOURCE */
+
+#include "servicefile/io/watch.h"
+
+#include <dirent.h>
+#include <errno.h>
+#include <fcntl.h>
+#include <limits.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/inotify.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "base/buf.h"
+#include "base/list.h"
+#include "servicefile/file.h"
+
+#define QUIET_S 0.1 /* without news, then it is read */
+#define DELAY_S 1.0 /* and at the latest after this */
+#define POLL_S  5.0 /* where nothing can be watched, or memory was short */
+
+#define FILE_EVENTS                                                                                                    \
+    (IN_CLOSE_WRITE | IN_MOVED_TO | IN_MOVED_FROM | IN_CREATE | IN_DELETE | IN_ATTRIB | IN_DELETE_SELF | IN_MOVE_SELF)
+#define ABOVE_EVENTS (IN_MOVED_TO | IN_MOVED_FROM | IN_CREATE | IN_DELETE | IN_ATTRIB)
+
+/* ── reading ── */
+
+static int is_ours(const struct dirent *d)
+{
+    size_t len = strlen(d->d_name);
+    return d->d_name[0] != '.' && len > 5 && strcmp(d->d_name + len - 5, ".json") == 0;
+}
+
+static int compare_names(const struct dirent **a, const struct dirent **b)
+{
+    return strcmp((*a)->d_name, (*b)->d_name);
+}
+
+/* Bounded, and never held up by what is no file. */
+static int read_all(int fd, struct buf *out, struct err *e)
+{
+    struct stat st;
+    if (fstat(fd, &st) != 0)
+        return err_set(e, ERR_IO, "%s", strerror(errno));
+    if (!S_ISREG(st.st_mode))
+        return err_set(e, ERR_IO, "this is no regular file");
+    for (;;) {
+        uint8_t *room = buf_reserve(out, 65536);
+        if (room == NULL && out->len + 65536 > out->limit)
+            return err_set(e, ERR_LIMIT, "more than %d bytes", SERVICE_FILE_MAX);
+        if (room == NULL)
+            return err_set(e, ERR_NOMEM, "out of memory");
+        ssize_t n = read(fd, room, 65536);
+        if (n < 0 && errno != EINTR)
+            return err_set(e, ERR_IO, "%s", strerror(errno));
+        if (n == 0)
+            return 0;
+        out->len += n > 0 ? (size_t)n : 0;
+    }
+}
+
+/* 0: given; ERR_NOTFOUND: it has gone. */
+static int give_file(int dir, const char *name, services_dir_each *each, void *arg)
+{
+    struct err e, why;
+    struct buf text;
+    int fd = openat(dir, name, O_RDONLY | O_CLOEXEC | O_NONBLOCK | O_NOCTTY);
+    if (fd < 0 && errno == ENOENT)
+        return ERR_NOTFOUND;
+    buf_init(&text, SERVICE_FILE_MAX + 65536);
+    int rc = fd < 0 ? err_set(&e, ERR_IO, "%s", strerror(errno)) : read_all(fd, &text, &e);
+    if (fd >= 0)
+        close(fd);
+    if (rc == ERR_NOMEM) {
+        buf_fini(&text);
+        return rc;
+    }
+    if (rc != 0) {
+        err_set(&why, rc, "%.180s: %.50s", name, e.text);
+        rc = each(arg, name, NULL, 0, &why);
+    } else {
+        rc = each(arg, name, text.len > 0 ? (const char *)text.data : "", text.len, NULL);
+    }
+    buf_fini(&text);
+    return rc;
+}
+
+int services_dir_read(const char *path, services_dir_each *each, void *arg, struct err *e)
+{
+    struct dirent **names;
+    int rc = 0, dir = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    int n = dir >= 0 ? scandirat(dir, ".", &names, is_ours, compare_names) : -1;
+    if (n < 0) {
+        rc = errno == ENOENT ? ERR_NOTFOUND : errno == ENOMEM ? ERR_NOMEM : ERR_IO;
+        err_set(e, rc, "%.180s: %s", path, strerror(errno));
+        if (dir >= 0)
+            close(dir);
+        return rc;
+    }
+    if (n > SERVICES_FILES_MAX)
+        rc = err_set(e, ERR_LIMIT, "%.180s: %d files, which is more than %d", path, n, SERVICES_FILES_MAX);
+    for (int i = 0; i < n; i++) {
+        if (rc == 0)
+            rc = give_file(dir, names[i]->d_name, each, arg);
+        if (rc == ERR_NOTFOUND)
+            rc = 0;
+        free(names[i]);
+    }
+    free(names);
+    close(dir);
+    return rc == ERR_NOMEM ? err_set(e, rc, "out of memory") : rc;
+}
+
+/* ── watching ── */
+
+struct services_watch {
+    struct ev_loop *loop;
+    struct services_watch_hooks hooks;
+    struct ev_io news;
+    struct ev_timer quiet, delay, poll;
+    char *path;      /* owned; NULL: none */
+    int fd;          /* of inotify; -1: none to be had */
+    int here, above; /* watches; -1: none */
+};
+
+static void tell(struct services_watch *w)
+{
+    ev_timer_stop(w->loop, &w->quiet);
+    ev_timer_stop(w->loop, &w->delay);
+    w->hooks.changed(w->hooks.arg);
+}
+
+static void on_time(struct ev_loop *loop, struct ev_timer *timer, int events)
+{
+    tell(timer->data);
+}
+
+static void has_news(struct services_watch *w)
+{
+    ev_timer_stop(w->loop, &w->quiet);
+    ev_timer_set(&w->quiet, QUIET_S, 0);
+    ev_timer_start(w->loop, &w->quiet);
+    if (!ev_is_active(&w->delay)) {
+        ev_timer_set(&w->delay, DELAY_S, 0);
+        ev_timer_start(w->loop, &w->delay);
+    }
+}
+
+/* The last part of the path, without a slash behind it. */
+static size_t name_begin(const char *path, size_t *len)
+{
+    size_t end = strlen(path), begin;
+    while (end > 1 && path[end - 1] == '/')
+        end--;
+    for (begin = end; begin > 0 && path[begin - 1] != '/'; begin--)
+        ;
+    *len = end - begin;
+    return begin;
+}
+
+/* A file that was just made is still being written, unless it is a link: its close will be told. */
+static bool is_made_at_once(const struct services_watch *w, const char *name)
+{
+    char path[PATH_MAX];
+    struct stat st;
+    int n = snprintf(path, sizeof(path), "%s/%s", w->path, name);
+    return n < 0 || (size_t)n >= sizeof(path) || lstat(path, &st) != 0 || !S_ISREG(st.st_mode) || st.st_nlink > 1;
+}
+
+static bool is_news(const struct services_watch *w, const struct inotify_event *ev)
+{
+    size_t len;
+    if ((ev->mask & IN_Q_OVERFLOW) != 0)
+        return true;
+    if (w->path == NULL || (ev->wd != w->here && ev->wd != w->above))
+        return false;
+    if (ev->wd == w->above && ev->wd != w->here) {
+        size_t begin = name_begin(w->path, &len);
+        return ev->len > 0 && strlen(ev->name) == len && memcmp(ev->name, w->path + begin, len) == 0;
+    }
+    return (ev->mask & IN_CREATE) == 0 || ev->len == 0 || is_made_at_once(w, ev->name);
+}
+
+static void on_news(struct ev_loop *loop, struct ev_io *io, int events)
+{
+    struct services_watch *w = CONTAINER_OF(io, struct services_watch, news);
+    union {
+        struct inotify_event event;
+        char bytes[4096];
+    } room;
+    bool is_any = false;
+    for (ssize_t n; (n = read(w->fd, &room, sizeof(room))) > 0;)
+        for (ssize_t at = 0; at < n;) {
+            const struct inotify_event *ev = (const struct inotify_event *)(const void *)(room.bytes + at);
+            is_any = is_any || is_news(w, ev);
+            at += (ssize_t)(sizeof(*ev) + ev->len);
+        }
+    if (is_any)
+        has_news(w);
+}
+
+int services_watch_new(struct ev_loop *loop, const struct services_watch_hooks *hooks, struct services_watch **out)
+{
+    struct services_watch *w = calloc(1, sizeof(*w));
+    if (w == NULL)
+        return ERR_NOMEM;
+    w->loop = loop;
+    w->hooks = *hooks;
+    w->here = w->above = -1;
+    w->fd = inotify_init1(IN_NONBLOCK | IN_CLOEXEC);
+    if (w->fd >= 0) {
+        ev_io_init(&w->news, on_news, w->fd, EV_READ);
+        ev_io_start(loop, &w->news);
+    }
+    ev_timer_init(&w->quiet, on_time, 0, 0);
+    ev_timer_init(&w->delay, on_time, 0, 0);
+    ev_timer_init(&w->poll, on_time, 0, 0);
+    w->quiet.data = w->delay.data = w->poll.data = w;
+    *out = w;
+    return 0;
+}
+
+void services_watch_free(struct services_watch *w)
+{
+    if (w == NULL)
+        return;
+    if (w->fd >= 0) {
+        ev_io_stop(w->loop, &w->news);
+        close(w->fd);
+    }
+    ev_timer_stop(w->loop, &w->quiet);
+    ev_timer_stop(w->loop, &w->delay);
+    ev_timer_stop(w->loop, &w->poll);
+    free(w->path);
+    free(w);
+}
+
+/* The same folder has the same watch, so the old one goes only where it is another. */
+static void watch_anew(struct services_watch *w, int *wd, const char *path, uint32_t mask)
+{
+    int now = path != NULL && w->fd >= 0 ? inotify_add_watch(w->fd, path, mask | IN_ONLYDIR) : -1;
+    if (*wd != -1 && *wd != now)
+        (void)inotify_rm_watch(w->fd, *wd); /* it may have gone with its folder */
+    *wd = now;
+}
+
+/* "/etc/rollcall/services.d" -> "/etc/rollcall/.", "services.d" -> "." */
+static void watch_above(struct services_watch *w)
+{
+    char above[PATH_MAX];
+    size_t len, begin = name_begin(w->path, &len);
+    if (begin + 2 > sizeof(above))
+        return;
+    memcpy(above, w->path, begin);
+    memcpy(above + begin, ".", 2);
+    watch_anew(w, &w->above, above, ABOVE_EVENTS);
+}
+
+void services_watch_set(struct services_watch *w, const char *path)
+{
+    char *copy = path != NULL ? strdup(path) : NULL;
+    free(w->path);
+    w->path = copy;
+    watch_anew(w, &w->above, NULL, 0);
+    watch_anew(w, &w->here, copy, FILE_EVENTS);
+    if (copy != NULL)
+        watch_above(w);
+    ev_timer_stop(w->loop, &w->poll);
+    if (path != NULL && (w->above == -1 || copy == NULL)) /* `here` may come later, and above tells */
+        services_watch_again(w);
+}
+
+void services_watch_again(struct services_watch *w)
+{
+    ev_timer_stop(w->loop, &w->poll);
+    ev_timer_set(&w->poll, POLL_S, 0);
+    ev_timer_start(w->loop, &w->poll);
+}

@@ -1,0 +1,346 @@
+/* What service files say, against what holds.
+ *
+ * The happy path: placed_apply puts the items of all files into one list, ordered by service, id and file, and walks it
+ * beside the list of what holds, which has the same order: what is only there is taken away, what is only here or is
+ * another is placed. The list then is what holds.
+ *
+ * What can go wrong: an item cannot be placed (a static name, a tag of somebody); it is left out of what holds, so the
+ * next apply asks again. Memory is short: what could not be done is not in the list of what holds. */
+#include "servicefile/reconcile.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/must.h"
+
+struct placed_file {
+    char *name; /* owned */
+    uint64_t mark;
+    struct service_file content; /* when it was last good */
+    bool is_bad;                 /* its last reading */
+    bool is_read;                /* mark says something */
+    size_t n_unplaced;           /* items that could not be placed */
+    bool is_gone;                /* dropped, but what holds may still name it */
+};
+
+/* One item and its file. Of what holds the description is a reference of its own. */
+struct placed_row {
+    struct service_file_item item;
+    struct placed_file *file;
+    bool is_done; /* during an apply */
+};
+
+struct placed {
+    struct placed_file **files; /* owned, by name */
+    size_t n_files;
+    struct placed_row *rows; /* owned: what holds, ordered */
+    size_t n_rows;
+};
+
+int placed_new(struct placed **out)
+{
+    *out = calloc(1, sizeof(**out));
+    return *out != NULL ? 0 : ERR_NOMEM;
+}
+
+static void file_free(struct placed_file *f)
+{
+    service_file_fini(&f->content);
+    free(f->name);
+    free(f);
+}
+
+static void rows_free(struct placed_row *rows, size_t n)
+{
+    for (size_t i = 0; i < n; i++)
+        description_unref(rows[i].item.desc);
+    free(rows);
+}
+
+void placed_free(struct placed *p)
+{
+    if (p == NULL)
+        return;
+    rows_free(p->rows, p->n_rows);
+    for (size_t i = 0; i < p->n_files; i++)
+        file_free(p->files[i]);
+    free(p->files);
+    free(p);
+}
+
+/* ── files ── */
+
+/* Where the name is, or would be. */
+static size_t file_at(const struct placed *p, const char *name)
+{
+    size_t low = 0, high = p->n_files;
+    while (low < high) {
+        size_t middle = (low + high) / 2;
+        if (strcmp(p->files[middle]->name, name) < 0)
+            low = middle + 1;
+        else
+            high = middle;
+    }
+    return low;
+}
+
+static struct placed_file *file_find(const struct placed *p, const char *name)
+{
+    size_t i = file_at(p, name);
+    return i < p->n_files && strcmp(p->files[i]->name, name) == 0 ? p->files[i] : NULL;
+}
+
+static struct placed_file *file_make(struct placed *p, const char *name)
+{
+    struct placed_file *f = file_find(p, name);
+    if (f != NULL)
+        return f;
+    struct placed_file **files = realloc(p->files, (p->n_files + 1) * sizeof(struct placed_file *));
+    if (files == NULL)
+        return NULL;
+    p->files = files;
+    f = calloc(1, sizeof(*f));
+    char *copy = strdup(name);
+    if (f == NULL || copy == NULL) {
+        free(f);
+        free(copy);
+        return NULL;
+    }
+    f->name = copy;
+    f->is_gone = true; /* until it says something */
+    size_t i = file_at(p, name);
+    memmove(&files[i + 1], &files[i], (p->n_files - i) * sizeof(struct placed_file *));
+    files[i] = f;
+    p->n_files++;
+    return f;
+}
+
+bool placed_is_read(const struct placed *p, const char *name, uint64_t mark)
+{
+    const struct placed_file *f = file_find(p, name);
+    return f != NULL && !f->is_gone && f->is_read && f->mark == mark;
+}
+
+int placed_put(struct placed *p, const char *name, uint64_t mark, struct service_file *content, bool *is_new)
+{
+    struct placed_file *f = file_make(p, name);
+    if (f == NULL) {
+        service_file_fini(content);
+        return ERR_NOMEM;
+    }
+    *is_new = f->is_gone;
+    service_file_fini(&f->content);
+    f->content = *content;
+    *content = (struct service_file){.n = 0};
+    f->mark = mark;
+    f->is_read = true;
+    f->is_bad = f->is_gone = false;
+    return 0;
+}
+
+int placed_spoil(struct placed *p, const char *name, uint64_t mark)
+{
+    struct placed_file *f = file_make(p, name);
+    if (f == NULL)
+        return ERR_NOMEM;
+    f->mark = mark;
+    f->is_read = true;
+    f->is_bad = true;
+    f->is_gone = false;
+    return 0;
+}
+
+size_t placed_says(const struct placed *p, const char *name)
+{
+    const struct placed_file *f = file_find(p, name);
+    return f != NULL ? f->content.n : 0;
+}
+
+void placed_drop(struct placed *p, bool (*has)(void *arg, const char *name), void (*gone)(void *arg, const char *name),
+                 void *arg)
+{
+    for (size_t i = 0; i < p->n_files; i++) {
+        struct placed_file *f = p->files[i];
+        if (f->is_gone || has(arg, f->name))
+            continue;
+        f->is_gone = true;
+        f->is_bad = false;
+        f->n_unplaced = 0;
+        service_file_fini(&f->content);
+        gone(arg, f->name);
+    }
+}
+
+/* After an apply nothing names them. */
+static void bury_files(struct placed *p)
+{
+    size_t n = 0;
+    for (size_t i = 0; i < p->n_files; i++)
+        if (p->files[i]->is_gone)
+            file_free(p->files[i]);
+        else
+            p->files[n++] = p->files[i];
+    p->n_files = n;
+}
+
+void placed_counts(const struct placed *p, struct placed_counts *out)
+{
+    *out = (struct placed_counts){.instances = p->n_rows};
+    for (size_t i = 0; i < p->n_files; i++) {
+        out->files += !p->files[i]->is_gone;
+        out->files_bad += !p->files[i]->is_gone && (p->files[i]->is_bad || p->files[i]->n_unplaced > 0);
+    }
+}
+
+/* ── what the files say together ── */
+
+static int compare_rows(const void *a, const void *b)
+{
+    const struct placed_row *x = a, *y = b;
+    int rc = service_file_compare(&x->item, &y->item);
+    return rc != 0 ? rc : strcmp(x->file->name, y->file->name);
+}
+
+static void tell_clash(const struct placed_row *had, const struct placed_row *row, const struct placed_sink *sink)
+{
+    struct err e;
+    err_set(&e, ERR_BADARG, "%.80s:%u: instance \"%s\" of service \"%s\" is in %.80s:%u already, which comes first",
+            row->file->name, row->item.line, row->item.desc->id, row->item.service, had->file->name, had->item.line);
+    sink->tell(sink->arg, e.text);
+}
+
+/* Each instance once; the rows have no references of their own yet. */
+static int collect(struct placed *p, const struct placed_sink *sink, struct placed_row **out, size_t *n_out)
+{
+    size_t total = 0, n = 0;
+    for (size_t i = 0; i < p->n_files; i++)
+        total += p->files[i]->content.n;
+    struct placed_row *rows = calloc(total + 1, sizeof(*rows));
+    if (rows == NULL)
+        return ERR_NOMEM;
+    for (size_t i = 0; i < p->n_files; i++) {
+        p->files[i]->n_unplaced = 0;
+        for (size_t k = 0; k < p->files[i]->content.n; k++)
+            rows[n++] = (struct placed_row){.item = p->files[i]->content.items[k], .file = p->files[i]};
+    }
+    qsort(rows, n, sizeof(*rows), compare_rows);
+    size_t kept = 0;
+    for (size_t i = 0; i < n; i++) {
+        if (kept > 0 && service_file_compare(&rows[kept - 1].item, &rows[i].item) == 0) {
+            rows[i].file->n_unplaced++;
+            tell_clash(&rows[kept - 1], &rows[i], sink);
+        } else {
+            rows[kept++] = rows[i];
+        }
+    }
+    *out = rows;
+    *n_out = kept;
+    return 0;
+}
+
+/* ── making it hold ── */
+
+struct apply {
+    const struct placed_sink *sink;
+    struct placed_row *old, *rows;
+    size_t n_old, n_rows;
+    int rc;
+};
+
+static bool is_same(const struct placed_row *a, const struct placed_row *b)
+{
+    return a->file == b->file && description_is_same(a->item.desc, b->item.desc);
+}
+
+/* Takes away what is only in the old list; marks what holds as it is. */
+static void take_away(struct apply *a)
+{
+    for (size_t i = 0, k = 0; i < a->n_old; i++) {
+        struct placed_row *old = &a->old[i];
+        while (k < a->n_rows && service_file_compare(&a->rows[k].item, &old->item) < 0)
+            k++;
+        if (k < a->n_rows && service_file_compare(&a->rows[k].item, &old->item) == 0) {
+            a->rows[k].is_done = is_same(&a->rows[k], old);
+        } else if (a->rc == 0) {
+            a->rc = a->sink->take(a->sink->arg, old->item.service, old->item.desc->id);
+            old->is_done = a->rc == 0;
+        }
+    }
+}
+
+/* Only the last attempt tells why. */
+static void place(struct apply *a, bool is_last)
+{
+    for (size_t i = 0; i < a->n_rows && a->rc == 0; i++) {
+        struct placed_row *row = &a->rows[i];
+        struct err why, e;
+        if (row->is_done)
+            continue;
+        int rc = a->sink->place(a->sink->arg, &row->item, row->file->name, &why);
+        if (rc == ERR_NOMEM)
+            a->rc = rc;
+        row->is_done = rc == 0;
+        if (rc == 0 || rc == ERR_NOMEM || !is_last)
+            continue;
+        row->file->n_unplaced++;
+        err_set(&e, rc, "%.80s:%u: %s", row->file->name, row->item.line, why.text);
+        a->sink->tell(a->sink->arg, e.text);
+    }
+}
+
+/* Of a file that is gone nothing holds, also where another file could not follow it. */
+static size_t take_orphans(struct apply *a, struct placed_row *rows, size_t n)
+{
+    size_t kept = 0;
+    for (size_t i = 0; i < n; i++) {
+        if (a->rc == 0 && rows[i].file->is_gone)
+            a->rc = a->sink->take(a->sink->arg, rows[i].item.service, rows[i].item.desc->id);
+        if (a->rc == 0 && rows[i].file->is_gone)
+            description_unref(rows[i].item.desc);
+        else
+            rows[kept++] = rows[i];
+    }
+    return kept;
+}
+
+/* What holds now: new rows that are done; old ones that were to be taken or replaced and were not. */
+static size_t merge(const struct apply *a, struct placed_row *out)
+{
+    size_t n = 0, i = 0;
+    for (size_t k = 0; k < a->n_rows || i < a->n_old;) {
+        int order = k == a->n_rows ? -1 : i == a->n_old ? 1 : service_file_compare(&a->old[i].item, &a->rows[k].item);
+        const struct placed_row *now = order >= 0 && a->rows[k].is_done ? &a->rows[k] : NULL;
+        if (now == NULL && order <= 0 && !a->old[i].is_done)
+            now = &a->old[i];
+        if (now != NULL) {
+            out[n] = *now;
+            description_ref(out[n].item.desc);
+            out[n++].is_done = false;
+        }
+        i += order <= 0;
+        k += order >= 0;
+    }
+    return n;
+}
+
+int placed_apply(struct placed *p, const struct placed_sink *sink)
+{
+    struct apply a = {.sink = sink, .old = p->rows, .n_old = p->n_rows};
+    int rc = collect(p, sink, &a.rows, &a.n_rows);
+    struct placed_row *merged = rc == 0 ? calloc(a.n_rows + a.n_old + 1, sizeof(*merged)) : NULL;
+    if (merged == NULL) {
+        free(a.rows);
+        return ERR_NOMEM;
+    }
+    take_away(&a);
+    place(&a, false);
+    place(&a, true);
+    size_t n = take_orphans(&a, merged, merge(&a, merged));
+    rows_free(p->rows, p->n_rows);
+    free(a.rows);
+    p->rows = merged;
+    p->n_rows = n;
+    if (a.rc == 0)
+        bury_files(p);
+    return a.rc;
+}

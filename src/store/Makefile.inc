@@ -1,0 +1,16 @@
+noinst_LIBRARIES += libstore.a
+libstore_a_SOURCES = \
+	src/store/memory.c
+
+noinst_LIBRARIES += libstore_io.a
+libstore_io_a_SOURCES = \
+	src/store/io/backends.c \
+	src/store/io/backends.h \
+	src/store/io/sqlite.c \
+	src/store/io/sqlite.h \
+	src/store/io/sqlite_file.c \
+	src/store/io/sqlite_file.h \
+	src/store/io/sqlite_rows.c \
+	src/store/io/sqlite_rows.h \
+	src/store/io/sqlite_schema.c \
+	src/store/io/sqlite_schema.h

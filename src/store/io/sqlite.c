@@ -1,0 +1,502 @@
+/* The SQLite store: a thread that commits what the control thread submits, in groups.
+ *
+ *     control thread                                        store thread
+ *     submit ─► gathered            (no lock, no wake-up)
+ *     poll   ─► gathered joins `pending`, the thread wakes ─► takes up to GROUP_MAX writes, one transaction, one fsync
+ *     poll   ◄─ done                ◄─ wake ──────────────── done, each ok or each failed; next group
+ *
+ * A group is what came while the one before was on its way to the disk, so a slow disk makes larger groups, and the
+ * control thread never waits for it. When a second passes the thread marks the file as in use, so that the next server
+ * knows how long nobody was there.
+ *
+ * What can go wrong:
+ * - A transaction fails: its writes are completed as failed. Each later one is tried anew, and so is the mark each second:
+ *   a disk that heals is found by itself. One log line when it begins, one when it is over.
+ * - The disk hangs: writes wait, and so do those who asked for them; beyond PENDING_MAX they are not taken. But the end of a lease
+ *   and what checks say must not wait for a disk, or DNS would give the dead: after HANG_MS these are completed as failed, so
+ *   that they take effect and are offered again. The file may have taken them all the same; the repetition does no harm.
+ * - No memory for a write: it is not taken. Completing needs none.
+ *
+ * Values that are kept beside the registry go with the next group, or alone. Nobody waits for them: what a transaction
+ * that failed leaves is written by the next one, or when the next second passes. */
+#include "config.h" /* _GNU_SOURCE */
+
+#include "store/io/sqlite.h"
+
+#include <pthread.h>
+#include <signal.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <time.h>
+
+#include "base/buf.h"
+#include "base/clock.h"
+#include "base/log.h"
+#include "registry/description.h"
+#include "registry/description_text.h"
+#include "store/io/sqlite_file.h"
+
+#define GROUP_MAX   2048   /* writes of one transaction */
+#define PENDING_MAX 262144 /* some 40 MB */
+#define MARK_MS     1000
+#define HANG_MS     3000 /* more than SQLite waits for a lock */
+
+/* First in, first out. */
+struct queue {
+    struct sqlite_write *first, **end;
+    size_t n;
+};
+
+struct store {
+    const struct store_vtable *vtable;
+    void (*wake)(void *);
+    void *wake_arg;
+    char *path;
+
+    /* of the control thread */
+    struct queue gathered;
+    struct buf text; /* room to write a description in */
+    size_t n_waiting;
+    bool has_values; /* to keep, since the last poll */
+
+    pthread_t thread;
+    bool is_running;
+    pthread_mutex_t lock; /* for what follows */
+    pthread_cond_t work;  /* pending, or the end */
+    struct queue pending, done;
+    struct kept values;         /* to be written */
+    bool are_values_due;        /* at once */
+    struct sqlite_write *group; /* at the disk; NULL: none */
+    uint64_t busy_ms;           /* since when the thread is at the file, clock_mono_ms; 0: it waits for work */
+    bool is_ending;
+    struct store_status status;
+
+    pthread_mutex_t file_lock; /* the thread at work, or a load */
+    struct sqlite_file *file;
+    uint64_t revision;  /* the newest that a write told of */
+    struct kept saving; /* at the disk; of the thread */
+};
+
+static void queue_init(struct queue *q)
+{
+    q->first = NULL;
+    q->end = &q->first;
+    q->n = 0;
+}
+
+static void queue_push(struct queue *q, struct sqlite_write *w)
+{
+    w->next = NULL;
+    *q->end = w;
+    q->end = &w->next;
+    q->n++;
+}
+
+static struct sqlite_write *queue_pop(struct queue *q)
+{
+    struct sqlite_write *w = q->first;
+    q->first = w->next;
+    if (q->first == NULL)
+        q->end = &q->first;
+    q->n--;
+    return w;
+}
+
+/* All of `from` behind `to`. */
+static void queue_join(struct queue *to, struct queue *from)
+{
+    if (from->n == 0)
+        return;
+    *to->end = from->first;
+    to->end = from->end;
+    to->n += from->n;
+    queue_init(from);
+}
+
+static void queue_free(struct queue *q)
+{
+    while (q->n > 0)
+        free(queue_pop(q));
+}
+
+/* ── the store thread ── */
+
+/* Told once when it begins and once when it ends; the status says it meanwhile. */
+static void tell(struct store *s, int rc, const struct err *e)
+{
+    pthread_mutex_lock(&s->lock);
+    bool was_failing = s->status.failing[0] != '\0';
+    (void)snprintf(s->status.failing, sizeof(s->status.failing), "%s", rc == 0 ? "" : e->text);
+    pthread_mutex_unlock(&s->lock);
+    if (rc != 0 && !was_failing)
+        log_event(LOG_LEVEL_ERROR, "store_failing", "why", e->text, "now",
+                  "registrations and other changes are refused until it can be written again; all else goes on", NULL);
+    else if (rc == 0 && was_failing)
+        log_event(LOG_LEVEL_WARN, "store_recovered", "path", s->path, NULL);
+}
+
+static void take_group(struct store *s, struct queue *group)
+{
+    queue_init(group);
+    if (s->pending.n <= GROUP_MAX) {
+        queue_join(group, &s->pending);
+        return;
+    }
+    while (group->n < GROUP_MAX)
+        queue_push(group, queue_pop(&s->pending));
+}
+
+static void commit_group(struct store *s, struct queue *group)
+{
+    struct err e;
+    pthread_mutex_lock(&s->file_lock);
+    int rc = sqlite_file_commit(s->file, group->first, &s->saving, &e);
+    for (struct sqlite_write *w = group->first; w != NULL; w = w->next) {
+        w->is_done = rc == 0;
+        s->revision = w->revision > s->revision ? w->revision : s->revision; /* a note may tell of none */
+    }
+    pthread_mutex_unlock(&s->file_lock);
+    tell(s, rc, &e);
+    pthread_mutex_lock(&s->lock);
+    if (rc == 0) {
+        s->status.writes += group->n + s->saving.by_key.len;
+        s->status.commits++;
+        kept_clear(&s->saving);
+    }
+    kept_put_back(&s->values, &s->saving);
+    s->group = NULL;
+    while (group->n > 0) {
+        struct sqlite_write *w = queue_pop(group);
+        if (w->is_abandoned)
+            free(w);
+        else
+            queue_push(&s->done, w);
+    }
+    pthread_mutex_unlock(&s->lock);
+    s->wake(s->wake_arg);
+}
+
+static void mark(struct store *s)
+{
+    struct err e;
+    pthread_mutex_lock(&s->file_lock);
+    int rc = sqlite_file_mark(s->file, s->revision, &e);
+    pthread_mutex_unlock(&s->file_lock);
+    tell(s, rc, &e);
+}
+
+static struct timespec mark_time(void)
+{
+    struct timespec t;
+    (void)clock_gettime(CLOCK_MONOTONIC, &t);
+    t.tv_sec += MARK_MS / 1000;
+    return t;
+}
+
+/* Until there is a group, the end has come, or a mark is due. */
+static bool wait_for_work(struct store *s, const struct timespec *until, struct queue *group)
+{
+    int rc = 0;
+    pthread_mutex_lock(&s->lock);
+    s->busy_ms = 0;
+    while (s->pending.n == 0 && !s->are_values_due && !s->is_ending && rc == 0)
+        rc = pthread_cond_timedwait(&s->work, &s->lock, until);
+    bool is_over = s->is_ending && s->pending.n == 0 && !s->are_values_due;
+    take_group(s, group);
+    kept_put_back(&s->saving, &s->values);
+    s->are_values_due = false;
+    s->group = group->first;
+    s->busy_ms = clock_mono_ms();
+    pthread_mutex_unlock(&s->lock);
+    return !is_over;
+}
+
+static bool is_past(const struct timespec *t)
+{
+    struct timespec now;
+    (void)clock_gettime(CLOCK_MONOTONIC, &now);
+    return now.tv_sec > t->tv_sec || (now.tv_sec == t->tv_sec && now.tv_nsec >= t->tv_nsec);
+}
+
+static void *run(void *arg)
+{
+    struct store *s = arg;
+    struct queue group;
+    struct timespec next = mark_time();
+    pthread_setname_np(pthread_self(), "store");
+    while (wait_for_work(s, &next, &group)) {
+        if (group.n + s->saving.by_key.len > 0)
+            commit_group(s, &group);
+        if (is_past(&next)) {
+            mark(s);
+            next = mark_time();
+        }
+    }
+    mark(s);
+    return NULL;
+}
+
+/* Signals are the control thread's. */
+static int start_thread(struct store *s, struct err *e)
+{
+    sigset_t all, before;
+    sigfillset(&all);
+    sigdelset(&all, SIGSYS); /* sys/sandbox.c */
+    pthread_sigmask(SIG_SETMASK, &all, &before);
+    int rc = pthread_create(&s->thread, NULL, run, s);
+    pthread_sigmask(SIG_SETMASK, &before, NULL);
+    s->is_running = rc == 0;
+    return rc == 0 ? 0 : err_set(e, ERR_IO, "cannot start the store's thread: %s", strerror(rc));
+}
+
+/* ── open and close ── */
+
+static void init_locks(struct store *s)
+{
+    pthread_condattr_t attributes;
+    pthread_condattr_init(&attributes);
+    pthread_condattr_setclock(&attributes, CLOCK_MONOTONIC);
+    pthread_cond_init(&s->work, &attributes);
+    pthread_condattr_destroy(&attributes);
+    pthread_mutex_init(&s->lock, NULL);
+    pthread_mutex_init(&s->file_lock, NULL);
+}
+
+static void sqlite_close(struct store *s)
+{
+    if (s == NULL)
+        return;
+    if (s->is_running) {
+        pthread_mutex_lock(&s->lock);
+        queue_join(&s->pending, &s->gathered);
+        s->is_ending = s->are_values_due = true; /* one more try */
+        pthread_cond_signal(&s->work);
+        pthread_mutex_unlock(&s->lock);
+        pthread_join(s->thread, NULL);
+    }
+    sqlite_file_close(s->file);
+    queue_free(&s->done);
+    kept_fini(&s->values);
+    kept_fini(&s->saving);
+    pthread_cond_destroy(&s->work);
+    pthread_mutex_destroy(&s->lock);
+    pthread_mutex_destroy(&s->file_lock);
+    buf_fini(&s->text);
+    free(s->path);
+    free(s);
+}
+
+static int sqlite_open(const char *path, void (*wake)(void *), void *wake_arg, struct store **out, struct err *e)
+{
+    struct store *s = calloc(1, sizeof(*s));
+    if (s == NULL)
+        return err_set(e, ERR_NOMEM, "out of memory");
+    s->vtable = &store_sqlite;
+    s->wake = wake;
+    s->wake_arg = wake_arg;
+    queue_init(&s->gathered);
+    queue_init(&s->pending);
+    queue_init(&s->done);
+    buf_init(&s->text, 0);
+    init_locks(s);
+    s->path = strdup(path);
+    bool has_memory = kept_init(&s->values) == 0;
+    has_memory = kept_init(&s->saving) == 0 && has_memory && s->path != NULL;
+    int rc = has_memory ? sqlite_file_open(path, &s->file, e) : err_set(e, ERR_NOMEM, "out of memory");
+    if (rc == 0) {
+        s->revision = sqlite_file_revision(s->file);
+        s->status.path = s->path;
+        s->status.registry = sqlite_file_registry(s->file);
+        rc = start_thread(s, e);
+    }
+    if (rc != 0) {
+        sqlite_close(s);
+        return rc;
+    }
+    *out = s;
+    return 0;
+}
+
+static uint64_t sqlite_revision(const struct store *s)
+{
+    return sqlite_file_revision(s->file);
+}
+
+static int sqlite_load(struct store *s, int (*each)(const struct store_record *rec, void *arg), void *arg,
+                       struct err *e)
+{
+    pthread_mutex_lock(&s->file_lock);
+    int rc = sqlite_file_load(s->file, each, arg, e);
+    pthread_mutex_unlock(&s->file_lock);
+    return rc;
+}
+
+/* ── writes ── */
+
+static const char *keep(char **at, const char *text)
+{
+    size_t size = strlen(text) + 1;
+    char *to = memcpy(*at, text, size);
+    *at += size;
+    return to;
+}
+
+/* One block with copies of all that the op points to; `more` may be "". */
+static struct sqlite_write *make_write(const struct store_op *op, const char *address, const char *more)
+{
+    size_t room = strlen(op->service) + strlen(op->id) + strlen(address) + strlen(more) + 4;
+    struct sqlite_write *w = malloc(sizeof(*w) + room);
+    if (w == NULL)
+        return NULL;
+    char *at = w->bytes;
+    *w = (struct sqlite_write){
+        .ticket = op->ticket,
+        .revision = op->revision,
+        .hold_ms = op->hold_ms,
+        .kind = op->kind,
+        .state = op->state,
+        .is_draining = op->is_draining,
+        .is_wish = op->is_wish,
+        .service = keep(&at, op->service),
+        .id = keep(&at, op->id),
+        .address = keep(&at, address),
+        .more = more[0] != '\0' ? keep(&at, more) : NULL,
+    };
+    return w;
+}
+
+static struct sqlite_write *make_put(struct store *s, const struct store_op *op)
+{
+    char address[ADDRESS_TEXT_MAX];
+    const struct description *d = op->desc;
+    buf_reset(&s->text);
+    description_text_write(d, &s->text);
+    const char *more = buf_cstr(&s->text);
+    struct sqlite_write *w = s->text.failed ? NULL : make_write(op, description_address(d, address), more);
+    if (w != NULL) {
+        w->port = d->port;
+        w->weight = d->weight;
+        w->priority = d->priority;
+        w->lease_ms = d->lease_ms;
+    }
+    return w;
+}
+
+static int sqlite_submit(struct store *s, const struct store_op *op)
+{
+    if (s->n_waiting >= PENDING_MAX)
+        return ERR_UNAVAILABLE;
+    struct sqlite_write *w = op->kind == STORE_PUT ? make_put(s, op) : make_write(op, "", "");
+    if (w == NULL)
+        return ERR_NOMEM;
+    queue_push(&s->gathered, w);
+    s->n_waiting++;
+    return 0;
+}
+
+/* The wishes at the disk, and behind them. What is at the disk is still read there, and freed when it comes back. */
+static size_t abandon(struct store *s, struct store_news *out, size_t cap)
+{
+    size_t n = 0;
+    struct queue others;
+    queue_init(&others);
+    for (struct sqlite_write *w = s->group; w != NULL && n < cap; w = w->next) {
+        if (!w->is_wish || w->is_abandoned)
+            continue;
+        w->is_abandoned = true;
+        out[n++] = (struct store_news){.kind = NEWS_FAILED, .ticket = w->ticket};
+    }
+    while (s->pending.n > 0) {
+        struct sqlite_write *w = queue_pop(&s->pending);
+        if (!w->is_wish || n == cap) {
+            queue_push(&others, w);
+            continue;
+        }
+        out[n++] = (struct store_news){.kind = NEWS_FAILED, .ticket = w->ticket};
+        free(w);
+    }
+    queue_join(&s->pending, &others);
+    return n;
+}
+
+/* Under the lock. Told once, as other failures. */
+static bool hangs(struct store *s)
+{
+    bool is_so = s->busy_ms != 0 && clock_mono_ms() - s->busy_ms >= HANG_MS;
+    if (is_so && s->status.failing[0] == '\0') {
+        (void)snprintf(s->status.failing, sizeof(s->status.failing), "%s: the disk does not answer", s->path);
+        log_event(LOG_LEVEL_ERROR, "store_failing", "why", s->status.failing, "now",
+                  "registrations and other changes wait for it; leases end and checks count all the same", NULL);
+    }
+    return is_so;
+}
+
+static size_t sqlite_poll(struct store *s, struct store_news *out, size_t cap)
+{
+    size_t n = 0;
+    if (s->n_waiting == 0 && !s->has_values)
+        return 0;
+    pthread_mutex_lock(&s->lock);
+    if (s->gathered.n > 0 || s->has_values) {
+        queue_join(&s->pending, &s->gathered);
+        s->are_values_due = s->are_values_due || s->has_values;
+        s->has_values = false;
+        pthread_cond_signal(&s->work);
+    }
+    for (; n < cap && s->done.n > 0; n++) {
+        struct sqlite_write *w = queue_pop(&s->done);
+        out[n] = (struct store_news){.kind = w->is_done ? NEWS_DONE : NEWS_FAILED, .ticket = w->ticket};
+        free(w);
+    }
+    if (hangs(s))
+        n += abandon(s, out + n, cap - n);
+    pthread_mutex_unlock(&s->lock);
+    s->n_waiting -= n;
+    return n;
+}
+
+/* ── what is kept beside the registry ── */
+
+static int sqlite_keep(struct store *s, const char *key, const void *value, size_t len)
+{
+    pthread_mutex_lock(&s->lock);
+    int rc = kept_set(&s->values, key, value, len);
+    pthread_mutex_unlock(&s->lock);
+    s->has_values = s->has_values || rc == 0;
+    return rc;
+}
+
+static int sqlite_kept(struct store *s, kept_visit *each, void *arg, struct err *e)
+{
+    pthread_mutex_lock(&s->file_lock);
+    int rc = sqlite_file_kept(s->file, each, arg, e);
+    pthread_mutex_lock(&s->lock);
+    if (rc == 0)
+        rc = kept_each(&s->values, each, arg);
+    pthread_mutex_unlock(&s->lock);
+    pthread_mutex_unlock(&s->file_lock);
+    return rc;
+}
+
+static void sqlite_status(struct store *s, struct store_status *out)
+{
+    pthread_mutex_lock(&s->lock);
+    *out = s->status;
+    pthread_mutex_unlock(&s->lock);
+    out->waiting = s->n_waiting;
+}
+
+const struct store_vtable store_sqlite = {
+    .name = "sqlite",
+    .is_durable = true,
+    .open = sqlite_open,
+    .close = sqlite_close,
+    .revision = sqlite_revision,
+    .load = sqlite_load,
+    .submit = sqlite_submit,
+    .poll = sqlite_poll,
+    .status = sqlite_status,
+    .keep = sqlite_keep,
+    .kept = sqlite_kept,
+};

@@ -1,0 +1,506 @@
+/* The store's file: SQLite in WAL mode, each commit on disk before it counts.
+ *
+ * The happy path: the lock file is taken, the database opened, looked at before anything is written, brought up to the
+ * schema, and, once it is read, marked as in use. Then groups of writes come, each one transaction with one fsync.
+ *
+ * What can go wrong: everything that files can; sqlite_explain says it. A transaction that fails is rolled back and has
+ * changed nothing; the next one writes over what may be left of it in the log. SQLite would not notice that somebody
+ * removed or replaced the file of a running server, and go on writing to what no name leads to: so each commit
+ * looks. */
+#include "config.h" /* _GNU_SOURCE */
+
+#include "store/io/sqlite_file.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/file.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "base/clock.h"
+#include "registry/registry.h"
+#include "store/io/sqlite_rows.h"
+#include "store/io/sqlite_schema.h"
+
+#define BUSY_MS        2000                /* how long a program that has the file locked is waited for */
+#define REVISIONS_FREE (UINT64_C(1) << 36) /* revisions that may be given out between two marks */
+#define WAL_KEEP       "67108864"          /* bytes of the log that are kept after a checkpoint */
+#define CACHE_KIB      "16384"
+#define BOOT_ID_MAX    40
+#define HOLDS_SPARE    1024 /* that may be over before they are looked for */
+
+enum statement {
+    S_PUT,
+    S_DELETE,
+    S_STATE,
+    S_HOLD,
+    S_UNHOLD,
+    S_NOTE,
+    S_FORGET,
+    S_KEEP,
+    S_UNKEEP,
+    S_MARK,
+    S_BEGIN,
+    S_COMMIT,
+    S_ROLLBACK,
+    N_STATEMENTS
+};
+
+static const char *const statement_sql[N_STATEMENTS] = {
+    [S_PUT] = "INSERT INTO instance (service, id, address, port, weight, priority, lease_ms, state, draining, more) "
+              "VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9, ?10) ON CONFLICT (" SQL_NAME
+              ") DO UPDATE SET service = ?1, id = ?2, address = ?3, port = ?4, weight = ?5, priority = ?6, lease_ms = "
+              "?7, state = ?8, draining = ?9, more = ?10",
+    [S_DELETE] = "DELETE FROM instance" SQL_WHERE_NAMED,
+    [S_STATE] = "UPDATE instance SET state = ?3, draining = ?4" SQL_WHERE_NAMED,
+    [S_HOLD] = "INSERT OR REPLACE INTO hold (service, id, until_ms) VALUES (?1, ?2, ?3)",
+    [S_UNHOLD] = "DELETE FROM hold" SQL_WHERE_NAMED,
+    [S_NOTE] = "INSERT OR REPLACE INTO placed (service, id, state, draining) VALUES (?1, ?2, ?3, ?4)",
+    [S_FORGET] = "DELETE FROM placed" SQL_WHERE_NAMED,
+    [S_KEEP] = "INSERT OR REPLACE INTO kept (key, value) VALUES (?1, ?2)",
+    [S_UNKEEP] = "DELETE FROM kept WHERE key = ?1",
+    [S_MARK] = ("INSERT INTO server (id, alive_ms, boot_id, boot_ms, revision) VALUES (1, ?1, ?2, ?3, ?4) ON CONFLICT "
+                "(id) DO UPDATE SET alive_ms = ?1, boot_id = ?2, boot_ms = ?3, revision = ?4"),
+    [S_BEGIN] = "BEGIN IMMEDIATE",
+    [S_COMMIT] = "COMMIT",
+    [S_ROLLBACK] = "ROLLBACK",
+};
+
+struct sqlite_file {
+    char *path;
+    sqlite3 *db;
+    sqlite3_stmt *statements[N_STATEMENTS];
+    int lock_fd;
+    dev_t device; /* of the file that was opened */
+    ino_t inode;
+    /* rows when those that are over were last deleted, and how many came since, at most */
+    uint64_t n_holds, n_new_holds;
+    bool is_in_use;    /* was read, or written to: from then on there is a sign of life */
+    uint64_t revision; /* where the registry may begin */
+    uint64_t registry; /* its id */
+    uint64_t away_ms;  /* likewise: since its last mark; UINT64_MAX: unknown */
+    char boot_id[BOOT_ID_MAX];
+};
+
+static int explain(struct sqlite_file *f, struct err *e)
+{
+    return sqlite_explain(f->db, f->path, e);
+}
+
+static int exec(struct sqlite_file *f, const char *sql)
+{
+    return sqlite3_exec(f->db, sql, NULL, NULL, NULL);
+}
+
+/* ── opening ── */
+
+static int explain_path(const char *path, struct err *e)
+{
+    bool is_folder = errno == ENOENT || errno == EACCES || errno == ENOTDIR;
+    return err_set(e, ERR_IO, "%s: %s%s", path, strerror(errno),
+                   is_folder ? "; the folder of [store] path must be there and belong to the server's user, with all "
+                               "that is in it: chown -R"
+                             : "");
+}
+
+/* Where the file really is: two links to it must not be two locks. It is made if there is none, so that one that leads
+ * nowhere yet leads somewhere. */
+static int lock_path(const struct sqlite_file *f, char **out, struct err *e)
+{
+    char *real = realpath(f->path, NULL);
+    if (real == NULL && errno == ENOENT) {
+        int fd = open(f->path, O_RDWR | O_CREAT | O_CLOEXEC, 0640);
+        if (fd < 0)
+            return explain_path(f->path, e);
+        close(fd); /* now: SQLite's own locks would go with it */
+        real = realpath(f->path, NULL);
+    }
+    if (real == NULL)
+        return explain_path(f->path, e);
+    int n = asprintf(out, "%s.lock", real);
+    free(real);
+    return n < 0 ? err_set(e, ERR_NOMEM, "out of memory") : 0;
+}
+
+/* Another server on the same file would overwrite what this one acknowledges. */
+static int take_lock(struct sqlite_file *f, struct err *e)
+{
+    char *path, holder[24] = "";
+    int rc = lock_path(f, &path, e);
+    if (rc != 0)
+        return rc;
+    f->lock_fd = open(path, O_RDWR | O_CREAT | O_CLOEXEC, 0640);
+    if (f->lock_fd < 0) {
+        rc = explain_path(path, e);
+    } else if (flock(f->lock_fd, LOCK_EX | LOCK_NB) != 0) {
+        bool is_taken = errno == EWOULDBLOCK;
+        if (is_taken && read(f->lock_fd, holder, sizeof(holder) - 1) > 0)
+            holder[strcspn(holder, "\n")] = '\0';
+        rc = is_taken ? err_set(e, ERR_UNAVAILABLE,
+                                "%s is in use by another server, process %s; give each server its own [store] path",
+                                f->path, holder)
+                      : err_set(e, ERR_IO, "%s: %s", path, strerror(errno));
+    } else {
+        int n = snprintf(holder, sizeof(holder), "%ld\n", (long)getpid());
+        if (ftruncate(f->lock_fd, 0) != 0 || write(f->lock_fd, holder, (size_t)n) != n)
+            rc = err_set(e, ERR_IO, "%s: %s", path, strerror(errno));
+    }
+    free(path);
+    return rc;
+}
+
+static int remember_inode(struct sqlite_file *f, struct err *e)
+{
+    struct stat st;
+    if (stat(f->path, &st) != 0)
+        return err_set(e, ERR_IO, "%s: %s", f->path, strerror(errno));
+    f->device = st.st_dev;
+    f->inode = st.st_ino;
+    return 0;
+}
+
+static bool is_moved(const struct sqlite_file *f)
+{
+    struct stat st;
+    return stat(f->path, &st) != 0 || st.st_dev != f->device || st.st_ino != f->inode;
+}
+
+static void read_boot_id(struct sqlite_file *f)
+{
+    int fd = open("/proc/sys/kernel/random/boot_id", O_RDONLY | O_CLOEXEC);
+    ssize_t n = fd >= 0 ? read(fd, f->boot_id, sizeof(f->boot_id) - 1) : 0;
+    f->boot_id[n > 0 ? n : 0] = '\0';
+    f->boot_id[strcspn(f->boot_id, "\n")] = '\0';
+    if (fd >= 0)
+        close(fd);
+}
+
+/* Within one boot by the clock that nobody sets; across boots by the wall clock. */
+static uint64_t away_ms(const struct sqlite_file *f, sqlite3_stmt *s)
+{
+    const char *boot_id = (const char *)sqlite3_column_text(s, 1);
+    bool is_same_boot = boot_id != NULL && boot_id[0] != '\0' && strcmp(boot_id, f->boot_id) == 0;
+    uint64_t now_ms = is_same_boot ? clock_mono_ms() : clock_wall_us() / 1000;
+    int64_t then_ms = sqlite3_column_int64(s, is_same_boot ? 2 : 0);
+    return then_ms >= 0 && (uint64_t)then_ms <= now_ms ? now_ms - (uint64_t)then_ms : UINT64_MAX;
+}
+
+static int read_mark(struct sqlite_file *f, struct err *e)
+{
+    sqlite3_stmt *s;
+    f->away_ms = UINT64_MAX;
+    int rc = sqlite3_prepare_v2(f->db, "SELECT alive_ms, boot_id, boot_ms, revision FROM server", -1, &s, NULL);
+    if (rc == SQLITE_OK && (rc = sqlite3_step(s)) == SQLITE_ROW) {
+        f->away_ms = away_ms(f, s);
+        f->revision = (uint64_t)sqlite3_column_int64(s, 3);
+    }
+    sqlite3_finalize(s);
+    uint64_t wall_us = clock_wall_us(); /* a file that was put back from a backup does not know of what came after */
+    f->revision = f->revision > wall_us ? f->revision : wall_us;
+    return rc == SQLITE_ROW || rc == SQLITE_DONE ? 0 : explain(f, e);
+}
+
+static int read_registry(struct sqlite_file *f, struct err *e)
+{
+    sqlite3_stmt *s;
+    int rc = sqlite3_prepare_v2(f->db, "SELECT id FROM registry", -1, &s, NULL);
+    if (rc == SQLITE_OK && (rc = sqlite3_step(s)) == SQLITE_ROW)
+        f->registry = (uint64_t)sqlite3_column_int64(s, 0);
+    sqlite3_finalize(s);
+    return rc == SQLITE_ROW || rc == SQLITE_DONE ? 0 : explain(f, e);
+}
+
+/* WAL, or nothing: it is what makes a commit one write and one fsync. */
+static int use_wal(struct sqlite_file *f, struct err *e)
+{
+    sqlite3_stmt *s;
+    int rc = sqlite3_prepare_v2(f->db, "PRAGMA journal_mode = WAL", -1, &s, NULL);
+    bool is_wal = rc == SQLITE_OK && (rc = sqlite3_step(s)) == SQLITE_ROW &&
+                  strcmp((const char *)sqlite3_column_text(s, 0), "wal") == 0;
+    sqlite3_finalize(s);
+    if (is_wal)
+        return 0;
+    if (rc != SQLITE_ROW)
+        return explain(f, e);
+    return err_set(e, ERR_IO, "%s: SQLite cannot keep its log (WAL) there; use a folder on a local disk", f->path);
+}
+
+static int prepare(struct sqlite_file *f, struct err *e)
+{
+    for (size_t i = 0; i < N_STATEMENTS; i++)
+        if (sqlite3_prepare_v3(f->db, statement_sql[i], -1, SQLITE_PREPARE_PERSISTENT, &f->statements[i], NULL) !=
+            SQLITE_OK)
+            return explain(f, e);
+    return 0;
+}
+
+/* Nothing else would ever delete the hold of an id that does not come back. */
+static int drop_old_holds(struct sqlite_file *f, struct err *e)
+{
+    char sql[96];
+    sqlite3_stmt *s;
+    (void)snprintf(sql, sizeof(sql), "DELETE FROM hold WHERE until_ms <= %llu",
+                   (unsigned long long)(clock_wall_us() / 1000));
+    if (exec(f, sql) != SQLITE_OK)
+        return explain(f, e);
+    int rc = sqlite3_prepare_v2(f->db, "SELECT count(*) FROM hold", -1, &s, NULL);
+    if (rc == SQLITE_OK && (rc = sqlite3_step(s)) == SQLITE_ROW) {
+        f->n_holds = (uint64_t)sqlite3_column_int64(s, 0);
+        f->n_new_holds = 0;
+    }
+    sqlite3_finalize(s);
+    return rc == SQLITE_ROW ? 0 : explain(f, e);
+}
+
+static int open_database(struct sqlite_file *f, struct err *e)
+{
+    const int flags = SQLITE_OPEN_READWRITE | SQLITE_OPEN_CREATE | SQLITE_OPEN_NOMUTEX | SQLITE_OPEN_EXRESCODE;
+    if (sqlite3_open_v2(f->path, &f->db, flags, NULL) != SQLITE_OK)
+        return f->db != NULL ? explain(f, e) : err_set(e, ERR_NOMEM, "out of memory");
+    (void)sqlite3_busy_timeout(f->db, BUSY_MS);
+    (void)sqlite3_db_config(f->db, SQLITE_DBCONFIG_DEFENSIVE, 1, (int *)NULL);
+    int rc = sqlite_schema_apply(f->db, f->path, e);
+    if (rc == 0)
+        rc = use_wal(f, e);
+    if (rc == 0 && exec(f, "PRAGMA cache_size = -" CACHE_KIB "; PRAGMA journal_size_limit = " WAL_KEEP
+                           "; PRAGMA synchronous = FULL; PRAGMA temp_store = MEMORY; PRAGMA trusted_schema = OFF"
+                           "; PRAGMA cell_size_check = ON") != SQLITE_OK)
+        rc = explain(f, e);
+    return rc;
+}
+
+int sqlite_file_open(const char *path, struct sqlite_file **out, struct err *e)
+{
+    struct sqlite_file *f = calloc(1, sizeof(*f));
+    if (f == NULL)
+        return err_set(e, ERR_NOMEM, "out of memory");
+    f->lock_fd = -1;
+    f->path = strdup(path);
+    read_boot_id(f);
+    int rc = f->path != NULL ? take_lock(f, e) : err_set(e, ERR_NOMEM, "out of memory");
+    if (rc == 0)
+        rc = open_database(f, e);
+    if (rc == 0)
+        rc = prepare(f, e);
+    if (rc == 0)
+        rc = read_mark(f, e);
+    if (rc == 0)
+        rc = read_registry(f, e);
+    if (rc == 0)
+        rc = drop_old_holds(f, e);
+    if (rc == 0)
+        rc = remember_inode(f, e);
+    if (rc != 0) {
+        sqlite_file_close(f);
+        return rc;
+    }
+    *out = f;
+    return 0;
+}
+
+void sqlite_file_close(struct sqlite_file *f)
+{
+    if (f == NULL)
+        return;
+    for (size_t i = 0; i < N_STATEMENTS; i++)
+        sqlite3_finalize(f->statements[i]);
+    sqlite3_close(f->db);
+    if (f->lock_fd >= 0)
+        close(f->lock_fd); /* the lock file stays: removing it would let two servers lock two files of one name */
+    free(f->path);
+    free(f);
+}
+
+uint64_t sqlite_file_revision(const struct sqlite_file *f)
+{
+    return f->revision;
+}
+
+uint64_t sqlite_file_registry(const struct sqlite_file *f)
+{
+    return f->registry;
+}
+
+/* Before the first revision is given out. A start that fails before leaves the sign of life of the server that was. */
+static int begin_use(struct sqlite_file *f, struct err *e)
+{
+    if (f->is_in_use)
+        return 0;
+    f->is_in_use = true;
+    return sqlite_file_mark(f, f->revision, e);
+}
+
+int sqlite_file_load(struct sqlite_file *f, int (*each)(const struct store_record *rec, void *arg), void *arg,
+                     struct err *e)
+{
+    struct sqlite_source from = {.db = f->db, .path = f->path, .away_ms = f->away_ms};
+    int rc = sqlite_rows_load(&from, each, arg, e);
+    return rc == 0 ? begin_use(f, e) : rc;
+}
+
+int sqlite_file_kept(struct sqlite_file *f, kept_visit *each, void *arg, struct err *e)
+{
+    return sqlite_rows_kept(&(struct sqlite_source){.db = f->db, .path = f->path}, each, arg, e);
+}
+
+/* ── writing ── */
+
+static int run(struct sqlite_file *f, enum statement which)
+{
+    sqlite3_stmt *s = f->statements[which];
+    int rc = sqlite3_step(s);
+    (void)sqlite3_reset(s); /* says again what step said */
+    return rc == SQLITE_DONE ? SQLITE_OK : rc;
+}
+
+static sqlite3_stmt *bind_name(struct sqlite_file *f, enum statement which, const struct sqlite_write *w)
+{
+    sqlite3_stmt *s = f->statements[which];
+    sqlite3_bind_text(s, 1, w->service, -1, SQLITE_STATIC);
+    sqlite3_bind_text(s, 2, w->id, -1, SQLITE_STATIC);
+    return s;
+}
+
+static void bind_state(sqlite3_stmt *s, int column, const struct sqlite_write *w)
+{
+    sqlite3_bind_text(s, column, instance_state_name((enum instance_state)w->state), -1, SQLITE_STATIC);
+    sqlite3_bind_int(s, column + 1, w->is_draining);
+}
+
+static int end_hold(struct sqlite_file *f, const struct sqlite_write *w)
+{
+    if (f->n_holds + f->n_new_holds == 0)
+        return SQLITE_OK;
+    (void)bind_name(f, S_UNHOLD, w);
+    return run(f, S_UNHOLD);
+}
+
+static int write_put(struct sqlite_file *f, const struct sqlite_write *w)
+{
+    sqlite3_stmt *s = bind_name(f, S_PUT, w);
+    sqlite3_bind_text(s, 3, w->address, -1, SQLITE_STATIC);
+    sqlite3_bind_int(s, 4, w->port);
+    sqlite3_bind_int(s, 5, w->weight);
+    sqlite3_bind_int(s, 6, w->priority);
+    sqlite3_bind_int64(s, 7, w->lease_ms);
+    bind_state(s, 8, w);
+    sqlite3_bind_text(s, 10, w->more, -1, SQLITE_STATIC); /* NULL binds NULL */
+    int rc = run(f, S_PUT);
+    return rc == SQLITE_OK ? end_hold(f, w) : rc;
+}
+
+static int write_delete(struct sqlite_file *f, const struct sqlite_write *w)
+{
+    (void)bind_name(f, S_DELETE, w);
+    int rc = run(f, S_DELETE);
+    if (rc == SQLITE_OK && w->hold_ms == 0)
+        return end_hold(f, w);
+    if (rc == SQLITE_OK) {
+        sqlite3_bind_int64(bind_name(f, S_HOLD, w), 3, (int64_t)(clock_wall_us() / 1000 + w->hold_ms));
+        rc = run(f, S_HOLD);
+        f->n_new_holds++;
+    }
+    return rc;
+}
+
+static int write_state(struct sqlite_file *f, const struct sqlite_write *w)
+{
+    bind_state(bind_name(f, S_STATE, w), 3, w);
+    return run(f, S_STATE);
+}
+
+static int write_note(struct sqlite_file *f, const struct sqlite_write *w)
+{
+    enum statement which = w->state != STATE_NONE ? S_NOTE : S_FORGET;
+    sqlite3_stmt *s = bind_name(f, which, w);
+    if (which == S_NOTE)
+        bind_state(s, 3, w);
+    return run(f, which);
+}
+
+static int write_mark(struct sqlite_file *f, uint64_t revision)
+{
+    sqlite3_stmt *s = f->statements[S_MARK];
+    sqlite3_bind_int64(s, 1, (int64_t)(clock_wall_us() / 1000));
+    sqlite3_bind_text(s, 2, f->boot_id, -1, SQLITE_STATIC);
+    sqlite3_bind_int64(s, 3, (int64_t)clock_mono_ms());
+    sqlite3_bind_int64(s, 4, (int64_t)(revision + REVISIONS_FREE));
+    return run(f, S_MARK);
+}
+
+static int write_one(struct sqlite_file *f, const struct sqlite_write *w)
+{
+    switch (w->kind) {
+    case STORE_PUT:
+        return write_put(f, w);
+    case STORE_DELETE:
+        return write_delete(f, w);
+    case STORE_STATE:
+        return write_state(f, w);
+    case STORE_NOTE:
+        return write_note(f, w);
+    case STORE_PASS:
+    case STORE_SYNC:
+        break; /* of stores that are shared */
+    }
+    return SQLITE_MISUSE;
+}
+
+/* What failed is explained before it is rolled back, which forgets why. */
+static int finish(struct sqlite_file *f, int rc, struct err *e)
+{
+    if (rc == SQLITE_OK)
+        rc = run(f, S_COMMIT);
+    if (rc == SQLITE_OK)
+        return 0;
+    int code = explain(f, e);
+    if (!sqlite3_get_autocommit(f->db))
+        (void)run(f, S_ROLLBACK);
+    return code;
+}
+
+static int begin(struct sqlite_file *f, struct err *e)
+{
+    if (is_moved(f))
+        return err_set(e, ERR_IO, "%s was moved or removed; put it back: without it a restart begins empty", f->path);
+    return run(f, S_BEGIN) == SQLITE_OK ? 0 : explain(f, e);
+}
+
+static int write_kept(void *arg, const char *key, const void *value, size_t len)
+{
+    struct sqlite_file *f = arg;
+    enum statement which = len > 0 ? S_KEEP : S_UNKEEP;
+    sqlite3_bind_text(f->statements[which], 1, key, -1, SQLITE_STATIC);
+    if (len > 0)
+        sqlite3_bind_blob(f->statements[which], 2, value, (int)len, SQLITE_STATIC);
+    return run(f, which);
+}
+
+int sqlite_file_commit(struct sqlite_file *f, const struct sqlite_write *writes, const struct kept *kept, struct err *e)
+{
+    int rc = begin_use(f, e);
+    if (rc == 0)
+        rc = begin(f, e);
+    if (rc != 0)
+        return rc;
+    for (; rc == SQLITE_OK && writes != NULL; writes = writes->next)
+        rc = write_one(f, writes);
+    if (rc == SQLITE_OK)
+        rc = kept_each(kept, write_kept, f);
+    return finish(f, rc, e);
+}
+
+/* Waits for the disk as every commit does, though nobody waits for the mark: a sync that fails loses for good what was
+ * written before it, and acknowledged writes behind a mark that is not on disk would be lost with it. */
+int sqlite_file_mark(struct sqlite_file *f, uint64_t revision, struct err *e)
+{
+    if (!f->is_in_use)
+        return 0;
+    int rc = f->n_new_holds > f->n_holds + HOLDS_SPARE ? drop_old_holds(f, e) : 0;
+    if (rc == 0)
+        rc = begin(f, e);
+    return rc != 0 ? rc : finish(f, write_mark(f, revision), e);
+}

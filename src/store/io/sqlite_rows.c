@@ -1,0 +1,177 @@
+/* Rows into records, in the order in which the instances were registered.
+ *
+ * What can go wrong: people open the file and change it, so each value is validated as if it came from the network. A
+ * row that is wrong ends the load with its name: what was acknowledged is not dropped in silence. */
+#include "store/io/sqlite_rows.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/clock.h"
+#include "registry/description_text.h"
+#include "registry/registry.h"
+#include "store/io/sqlite_schema.h"
+
+#define ROOM_MIN 64
+
+struct loader {
+    const struct sqlite_source *from;
+    sqlite3_stmt *row;
+    struct description_text text;
+    char *more; /* room for the present row's */
+    size_t more_cap;
+};
+
+static int take_more(struct loader *l, struct description_input *in, struct err *e)
+{
+    const char *more = (const char *)sqlite3_column_text(l->row, 9);
+    if (more == NULL)
+        return 0;
+    size_t size = (size_t)sqlite3_column_bytes(l->row, 9) + 1;
+    if (size > l->more_cap) {
+        free(l->more);
+        l->more_cap = size > ROOM_MIN ? 2 * size : 2 * ROOM_MIN;
+        l->more = malloc(l->more_cap);
+        if (l->more == NULL) {
+            l->more_cap = 0;
+            return err_set(e, ERR_NOMEM, "out of memory");
+        }
+    }
+    memcpy(l->more, more, size);
+    return description_text_read(&l->text, l->more, in, e);
+}
+
+static int read_state(const char *name, uint8_t *out, struct err *e)
+{
+    for (enum instance_state s = STATE_STARTING; name != NULL && s <= STATE_LOST; s++) {
+        if (strcmp(instance_state_name(s), name) == 0) {
+            *out = (uint8_t)s;
+            return 0;
+        }
+    }
+    return err_set(e, ERR_FORMAT, "state \"%.32s\" is none", name != NULL ? name : "");
+}
+
+static const char *text_at(sqlite3_stmt *row, int column)
+{
+    const char *text = (const char *)sqlite3_column_text(row, column);
+    return text != NULL ? text : "";
+}
+
+/* One row of `instance`: columns as in sqlite_rows_load. */
+static int read_instance(struct loader *l, struct store_record *rec, struct err *e)
+{
+    /* What was registered under the limits of then is kept under the limits of now. */
+    static const struct description_limits all = {UINT16_MAX, UINT16_MAX, UINT16_MAX, UINT16_MAX, UINT32_MAX};
+    sqlite3_stmt *row = l->row;
+    int64_t lease_ms = sqlite3_column_int64(row, 6);
+    struct description_input in = {
+        .id = text_at(row, 1),
+        .address = text_at(row, 2),
+        .port = text_at(row, 3),
+        .weight = text_at(row, 4),
+        .priority = text_at(row, 5),
+        .lease_ms = (uint32_t)lease_ms,
+    };
+    rec->service = text_at(row, 0);
+    rec->id = in.id;
+    rec->is_draining = sqlite3_column_int(row, 8) != 0;
+    rec->away_ms = l->from->away_ms;
+    if (lease_ms < 0 || lease_ms > UINT32_MAX)
+        return err_set(e, ERR_FORMAT, "lease_ms %lld is out of range", (long long)lease_ms);
+    int rc = read_state((const char *)sqlite3_column_text(row, 7), &rec->state, e);
+    if (rc == 0)
+        rc = take_more(l, &in, e);
+    if (rc == 0)
+        rc = description_new(&in, &all, &rec->desc, e);
+    return rc;
+}
+
+/* A row that somebody made wrong: nothing that was acknowledged is dropped in silence. */
+static int refuse_row(struct loader *l, const char *table, const struct store_record *rec, int rc, struct err *e)
+{
+    if (rc == ERR_NOMEM)
+        return err_set(e, rc, "%s: out of memory", l->from->path);
+    char why[ERR_TEXT_MAX];
+    (void)snprintf(why, sizeof(why), "%s",
+                   e != NULL && e->text[0] != '\0' ? e->text : "there is such a one already, or the name is none");
+    return err_set(e, ERR_FORMAT, "%s: mend or delete the %s \"%.62s\" of \"%.62s\": %s", l->from->path, table, rec->id,
+                   rec->service, why);
+}
+
+static int load_rows(struct loader *l, const char *table, const char *sql,
+                     int (*read_row)(struct loader *, struct store_record *, struct err *),
+                     int (*each)(const struct store_record *, void *), void *arg, struct err *e)
+{
+    int rc = 0, step = SQLITE_DONE;
+    if (sqlite3_prepare_v2(l->from->db, sql, -1, &l->row, NULL) != SQLITE_OK)
+        return sqlite_explain(l->from->db, l->from->path, e);
+    while (rc == 0 && (step = sqlite3_step(l->row)) == SQLITE_ROW) {
+        struct store_record rec = {0};
+        if (e != NULL)
+            e->text[0] = '\0';
+        rc = read_row(l, &rec, e);
+        if (rc == 0)
+            rc = each(&rec, arg);
+        if (rc != 0)
+            rc = refuse_row(l, table, &rec, rc, e);
+        description_unref(rec.desc);
+    }
+    if (rc == 0 && step != SQLITE_DONE)
+        rc = sqlite_explain(l->from->db, l->from->path, e);
+    sqlite3_finalize(l->row);
+    return rc;
+}
+
+static int read_hold(struct loader *l, struct store_record *rec, struct err *e)
+{
+    int64_t until_ms = sqlite3_column_int64(l->row, 2), now_ms = (int64_t)(clock_wall_us() / 1000);
+    rec->service = text_at(l->row, 0);
+    rec->id = text_at(l->row, 1);
+    rec->hold_ms = until_ms > now_ms ? (uint64_t)(until_ms - now_ms) : 1; /* it ended just now */
+    return 0;
+}
+
+static int read_note(struct loader *l, struct store_record *rec, struct err *e)
+{
+    rec->service = text_at(l->row, 0);
+    rec->id = text_at(l->row, 1);
+    rec->is_note = true;
+    rec->is_draining = sqlite3_column_int(l->row, 3) != 0;
+    rec->away_ms = l->from->away_ms;
+    return read_state((const char *)sqlite3_column_text(l->row, 2), &rec->state, e);
+}
+
+int sqlite_rows_load(const struct sqlite_source *from, int (*each)(const struct store_record *rec, void *arg),
+                     void *arg, struct err *e)
+{
+    struct loader l = {.from = from};
+    int rc = load_rows(&l, "instance",
+                       "SELECT service, id, address, port, weight, priority, lease_ms, state, draining, more FROM "
+                       "instance ORDER BY seq",
+                       read_instance, each, arg, e);
+    if (rc == 0)
+        rc = load_rows(&l, "hold", "SELECT service, id, until_ms FROM hold ORDER BY rowid", read_hold, each, arg, e);
+    if (rc == 0)
+        rc = load_rows(&l, "placed", "SELECT service, id, state, draining FROM placed", read_note, each, arg, e);
+    description_text_fini(&l.text);
+    free(l.more);
+    return rc;
+}
+
+int sqlite_rows_kept(const struct sqlite_source *from, kept_visit *each, void *arg, struct err *e)
+{
+    sqlite3_stmt *row;
+    int rc = 0, step = SQLITE_DONE;
+    if (sqlite3_prepare_v2(from->db, "SELECT key, value FROM kept", -1, &row, NULL) != SQLITE_OK)
+        return sqlite_explain(from->db, from->path, e);
+    while (rc == 0 && (step = sqlite3_step(row)) == SQLITE_ROW) {
+        const void *value = sqlite3_column_blob(row, 1);
+        rc = each(arg, text_at(row, 0), value, (size_t)sqlite3_column_bytes(row, 1));
+    }
+    if (rc == 0 && step != SQLITE_DONE)
+        rc = sqlite_explain(from->db, from->path, e);
+    sqlite3_finalize(row);
+    return rc;
+}

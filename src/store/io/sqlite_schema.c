@@ -1,0 +1,144 @@
+/* Which schema a file has, and the steps from any older one to this: an empty file is one of version 0, so a new file
+ * and an old one come the same way. Each step and its number are one transaction.
+ *
+ * What can go wrong: the file is of another program (its application_id or tables are not ours), of a newer rollcalld,
+ * damaged, or no database at all. Then nothing is written to it. */
+#include "store/io/sqlite_schema.h"
+
+#include <errno.h>
+#include <stdbool.h>
+#include <stdio.h>
+#include <string.h>
+
+#define APPLICATION_ID 0x726f6c6c /* "roll"; file(1) shows it */
+
+/* steps[n] leads from version n to n + 1. Never edited once released: a change is another step. */
+static const char *const steps[] = {
+    "CREATE TABLE server (id INTEGER PRIMARY KEY CHECK (id = 1), alive_ms INTEGER NOT NULL, boot_id TEXT NOT NULL, "
+    "boot_ms INTEGER NOT NULL, revision INTEGER NOT NULL) STRICT;"
+    "CREATE TABLE instance (seq INTEGER PRIMARY KEY, service TEXT NOT NULL, id TEXT NOT NULL, address TEXT NOT NULL, "
+    "port INTEGER NOT NULL, weight INTEGER NOT NULL, priority INTEGER NOT NULL, lease_ms INTEGER NOT NULL, state TEXT "
+    "NOT NULL, draining INTEGER NOT NULL, more TEXT) STRICT;"
+    "CREATE UNIQUE INDEX instance_name ON instance (" SQL_NAME ");"
+    "CREATE TABLE hold (service TEXT NOT NULL, id TEXT NOT NULL, until_ms INTEGER NOT NULL) STRICT;"
+    "CREATE UNIQUE INDEX hold_name ON hold (" SQL_NAME ");",
+    /* IF NOT EXISTS: it was part of the first step once */
+    "CREATE TABLE IF NOT EXISTS placed (service TEXT NOT NULL, id TEXT NOT NULL, state TEXT NOT NULL, draining INTEGER "
+    "NOT NULL) STRICT;"
+    "CREATE UNIQUE INDEX IF NOT EXISTS placed_name ON placed (" SQL_NAME ");",
+    "CREATE TABLE registry (id INTEGER NOT NULL) STRICT; INSERT INTO registry VALUES (random());",
+    "CREATE TABLE kept (key TEXT PRIMARY KEY, value BLOB NOT NULL) STRICT;",
+};
+#define VERSION ((int)(sizeof(steps) / sizeof(steps[0])))
+
+static int damaged(const char *path, const char *what, struct err *e)
+{
+    return err_set(e, ERR_FORMAT,
+                   "%s is damaged (%.60s); `sqlite3 %s .recover` may save what it holds; without the file the registry "
+                   "begins empty",
+                   path, what, path);
+}
+
+/* A full disk is SQLITE_FULL only where SQLite writes pages; where it makes room for its shared memory it is this. */
+static int explain_io(sqlite3 *db, const char *path, struct err *e)
+{
+    int why = sqlite3_system_errno(db);
+    if (why == ENOSPC || why == EDQUOT)
+        return err_set(e, ERR_IO, "%s: no space is left for it", path);
+    return err_set(e, ERR_IO, "%s: %s (SQLite's code %d)", path, why != 0 ? strerror(why) : sqlite3_errmsg(db),
+                   sqlite3_extended_errcode(db));
+}
+
+int sqlite_explain(sqlite3 *db, const char *path, struct err *e)
+{
+    int full = sqlite3_extended_errcode(db);
+    const char *what = sqlite3_errmsg(db);
+    switch (full & 0xff) {
+    case SQLITE_IOERR:
+        return explain_io(db, path, e);
+    case SQLITE_NOTADB:
+        return err_set(e, ERR_FORMAT, "%s is no SQLite database; move it away, or give another [store] path", path);
+    case SQLITE_CORRUPT:
+        return damaged(path, what, e);
+    case SQLITE_BUSY:
+    case SQLITE_LOCKED:
+        return err_set(e, ERR_UNAVAILABLE, "%s: another program writes to it or has it locked (%s)", path, what);
+    case SQLITE_FULL:
+        return err_set(e, ERR_IO, "%s: no space is left for it", path);
+    case SQLITE_READONLY:
+        return err_set(e, ERR_IO, "%s: it, or its folder, may not be written (%s)", path, what);
+    case SQLITE_CANTOPEN:
+        return err_set(e, ERR_IO, "%s cannot be opened; it should be a file that the server's user may read and write",
+                       path);
+    case SQLITE_NOMEM:
+        return err_set(e, ERR_NOMEM, "%s: out of memory", path);
+    default:
+        return err_set(e, ERR_IO, "%s: %s (SQLite's code %d)", path, what, full);
+    }
+}
+
+static int number_of(sqlite3 *db, const char *sql, int *out)
+{
+    sqlite3_stmt *s;
+    int rc = sqlite3_prepare_v2(db, sql, -1, &s, NULL);
+    if (rc == SQLITE_OK)
+        rc = sqlite3_step(s);
+    *out = rc == SQLITE_ROW ? sqlite3_column_int(s, 0) : 0;
+    (void)sqlite3_finalize(s); /* says again what step said */
+    return rc == SQLITE_ROW ? SQLITE_OK : rc;
+}
+
+/* What SQLite finds wrong in the pages. Without this, damage would be found by a write in the middle of the night. */
+static int check_pages(sqlite3 *db, const char *path, struct err *e)
+{
+    sqlite3_stmt *s;
+    int rc = sqlite3_prepare_v2(db, "PRAGMA quick_check(1)", -1, &s, NULL);
+    if (rc == SQLITE_OK)
+        rc = sqlite3_step(s);
+    const char *found = rc == SQLITE_ROW ? (const char *)sqlite3_column_text(s, 0) : NULL;
+    const char *line = found != NULL ? strchr(found, '\n') : NULL; /* behind a heading, "*** in database main ***" */
+    int code = 0;
+    if (found == NULL)
+        code = sqlite_explain(db, path, e);
+    else if (strcmp(found, "ok") != 0)
+        code = damaged(path, line != NULL ? line + 1 : found, e);
+    sqlite3_finalize(s);
+    return code;
+}
+
+static int step_up(sqlite3 *db, int from)
+{
+    char number[96];
+    (void)snprintf(number, sizeof(number), "PRAGMA application_id = %d; PRAGMA user_version = %d; COMMIT",
+                   APPLICATION_ID, from + 1);
+    int rc = sqlite3_exec(db, "BEGIN IMMEDIATE", NULL, NULL, NULL);
+    if (rc == SQLITE_OK)
+        rc = sqlite3_exec(db, steps[from], NULL, NULL, NULL);
+    if (rc == SQLITE_OK)
+        rc = sqlite3_exec(db, number, NULL, NULL, NULL);
+    return rc; /* closing the file takes back a step that was not finished */
+}
+
+int sqlite_schema_apply(sqlite3 *db, const char *path, struct err *e)
+{
+    int application, version, tables;
+    if (number_of(db, "PRAGMA application_id", &application) != SQLITE_OK ||
+        number_of(db, "PRAGMA user_version", &version) != SQLITE_OK ||
+        number_of(db, "SELECT count(*) FROM sqlite_schema", &tables) != SQLITE_OK)
+        return sqlite_explain(db, path, e);
+    bool is_empty = application == 0 && version == 0 && tables == 0;
+    if (!is_empty && (application != APPLICATION_ID || version < 0))
+        return err_set(e, ERR_FORMAT, "%s is an SQLite database of another program; give another [store] path", path);
+    if (version > VERSION)
+        return err_set(e, ERR_FORMAT,
+                       "%s was written by a newer rollcalld (schema %d, this one knows %d); start that one, or give "
+                       "another [store] path",
+                       path, version, VERSION);
+    int rc = check_pages(db, path, e);
+    if (rc != 0)
+        return rc;
+    for (; version < VERSION; version++)
+        if (step_up(db, version) != SQLITE_OK)
+            return sqlite_explain(db, path, e);
+    return 0;
+}

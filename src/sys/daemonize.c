@@ -1,0 +1,46 @@
+/* fork, and a pipe that tells when the parent may go. */
+#include "config.h" /* _GNU_SOURCE */
+
+#include "sys/daemonize.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+static _Noreturn void wait_for(pid_t child, int fd)
+{
+    char byte;
+    int status = 0;
+    ssize_t n;
+    while ((n = read(fd, &byte, 1)) < 0 && errno == EINTR) {
+        /* again */
+    }
+    if (n <= 0 && waitpid(child, &status, 0) == child)
+        _exit(WIFEXITED(status) ? WEXITSTATUS(status) : EXIT_FAILURE);
+    _exit(EXIT_SUCCESS);
+}
+
+int background_begin(int *fd, struct err *e)
+{
+    int ends[2];
+    pid_t child = pipe2(ends, O_CLOEXEC) == 0 ? fork() : -1;
+    if (child < 0)
+        return err_set(e, ERR_IO, "cannot go into the background: %s", strerror(errno));
+    if (child > 0) {
+        close(ends[1]);
+        wait_for(child, ends[0]);
+    }
+    close(ends[0]);
+    (void)setsid();
+    *fd = ends[1];
+    return 0;
+}
+
+void background_ready(int fd)
+{
+    (void)!write(fd, "", 1);
+    close(fd);
+}

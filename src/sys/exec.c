@@ -1,0 +1,316 @@
+/* Runs programs.
+ *
+ * The happy path: pipe, fork, exec. The parent watches the pipe (its beginning kept, the rest read and dropped) and a
+ * pidfd, which becomes readable when the program ends; then what is left of its group is killed, the child reaped, the
+ * result given. A pidfd rather than SIGCHLD, because it belongs to one child and needs no signal handler. What the
+ * program reads lies in memory, as a file: nobody waits for it to read.
+ *
+ * What can go wrong: it takes too long (group killed, the result given at once, reaped when the kernel lets go of it: a
+ * process that hangs in the kernel must not hide the timeout; at most DYING_MAX of those, then no program is started).
+ * It writes without end (killed after output_max bytes). It leaves children behind that hold the pipe (the end of the
+ * program counts, not the end of the pipe). exec fails (the child writes why to the pipe and exits 127). No process or
+ * descriptor (ERR_IO). */
+#include "config.h" /* _GNU_SOURCE */
+#include "sys/exec.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <poll.h>
+#include <signal.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/mman.h>
+#include <sys/pidfd.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+#include "base/duration.h"
+#include "base/list.h"
+#include "sys/exec_child.h"
+
+#define DYING_MAX 64
+#define KEPT_MAX  2048 /* bytes of output kept */
+#define SHOWN_MAX 256  /* of those, in one line */
+#define READ_SIZE 4096
+#define REAP_MS   200 /* at the end of the server: how long a killed program may take to go */
+
+struct job {
+    struct list link; /* in runner->running or runner->dying */
+    struct program_runner *runner;
+    void *arg;
+    uint64_t number;
+    pid_t pid; /* also of its process group */
+    int pipe, pidfd;
+    ev_io on_output, on_exit;
+    ev_timer on_timeout;
+    uint32_t timeout_ms;
+    size_t read_len, read_max;
+    bool is_dying; /* the result was given */
+    size_t kept_len;
+    char kept[KEPT_MAX];
+};
+
+struct program_runner {
+    struct ev_loop *loop;
+    struct list running, dying;
+    unsigned n_dying;
+    program_done_fn *done;
+};
+
+char *program_describe(const struct program_result *r, char *out, size_t cap)
+{
+    const char *first = r->output + strspn(r->output, " \t\r\n");
+    size_t len = strcspn(first, "\r\n");
+    snprintf(out, cap, "%s%s%.*s", r->how, len > 0 ? ": " : "", (int)(len < SHOWN_MAX ? len : SHOWN_MAX), first);
+    for (char *c = out; *c != '\0'; c++)
+        if ((unsigned char)*c < ' ' || *c == 0x7f)
+            *c = '?';
+    return out;
+}
+
+/* ── the end of a job ── */
+
+static void kill_group(const struct job *j)
+{
+    if (kill(-j->pid, SIGKILL) != 0)
+        kill(j->pid, SIGKILL); /* it did not get as far as setsid */
+}
+
+static void close_pipe(struct job *j)
+{
+    if (j->pipe < 0)
+        return;
+    ev_io_stop(j->runner->loop, &j->on_output);
+    close(j->pipe);
+    j->pipe = -1;
+}
+
+static void job_free(struct job *j)
+{
+    close_pipe(j);
+    ev_timer_stop(j->runner->loop, &j->on_timeout);
+    ev_io_stop(j->runner->loop, &j->on_exit);
+    if (j->pidfd >= 0)
+        close(j->pidfd);
+    list_remove(&j->link);
+    free(j);
+}
+
+static void give(struct job *j, int status, const char *how)
+{
+    char output[KEPT_MAX + 1];
+    struct program_runner *r = j->runner;
+    void *arg = j->arg;
+    uint64_t number = j->number;
+    memcpy(output, j->kept, j->kept_len);
+    output[j->kept_len] = '\0'; /* a NUL among the output ends it earlier */
+    if (j->is_dying) {
+        list_push(&r->dying, &j->link);
+        r->n_dying++;
+    } else {
+        job_free(j);
+    }
+    r->done(arg, number, &(struct program_result){.status = status, .how = how, .output = output});
+}
+
+/* Gives the result now and leaves the reaping to on_exit. */
+static void kill_and_give(struct job *j, const char *how)
+{
+    kill_group(j);
+    close_pipe(j);
+    ev_timer_stop(j->runner->loop, &j->on_timeout);
+    list_remove(&j->link);
+    j->is_dying = true;
+    give(j, PROGRAM_KILLED, how);
+}
+
+/* ── the life of a job ── */
+
+/* Reads what is there. False when the program wrote too much. */
+static bool read_output(struct job *j)
+{
+    char scratch[READ_SIZE];
+    ssize_t n;
+    while ((n = read(j->pipe, scratch, sizeof(scratch))) > 0) {
+        size_t room = KEPT_MAX - j->kept_len, take = (size_t)n < room ? (size_t)n : room;
+        memcpy(j->kept + j->kept_len, scratch, take);
+        j->kept_len += take;
+        j->read_len += (size_t)n;
+        if (j->read_len > j->read_max)
+            return false;
+    }
+    if (n == 0 || (errno != EAGAIN && errno != EINTR))
+        close_pipe(j);
+    return true;
+}
+
+static void on_output(struct ev_loop *loop, ev_io *io, int revents)
+{
+    struct job *j = io->data;
+    if (!read_output(j)) {
+        char how[64];
+        snprintf(how, sizeof(how), "killed after %zu bytes of output", j->read_max);
+        kill_and_give(j, how);
+    }
+}
+
+static void on_timeout(struct ev_loop *loop, ev_timer *timer, int revents)
+{
+    struct job *j = timer->data;
+    char duration[DURATION_TEXT_MAX], how[64];
+    snprintf(how, sizeof(how), "timeout after %s", duration_format(j->timeout_ms, duration));
+    kill_and_give(j, how);
+}
+
+static int status_of(const siginfo_t *end, char *how, size_t cap)
+{
+    if (end->si_code != CLD_EXITED) {
+        snprintf(how, cap, "killed by signal %d (%s)", end->si_status, strsignal(end->si_status));
+        return PROGRAM_KILLED;
+    }
+    snprintf(how, cap, "exit %d", end->si_status);
+    return end->si_status;
+}
+
+static void on_exit_of(struct ev_loop *loop, ev_io *io, int revents)
+{
+    struct job *j = io->data;
+    kill_group(j); /* what it left behind; before the reaping the group's number cannot be another's */
+    siginfo_t end = {.si_signo = 0};
+    int rc = waitid(P_PIDFD, (id_t)j->pidfd, &end, WEXITED);
+    if (j->is_dying) {
+        j->runner->n_dying--;
+        job_free(j);
+        return;
+    }
+    if (j->pipe >= 0)
+        (void)read_output(j);
+    char how[64] = "somebody else reaped the program";
+    int status = rc == 0 ? status_of(&end, how, sizeof(how)) : PROGRAM_LOST;
+    give(j, status, how);
+}
+
+/* ── the start ── */
+
+static void watch(struct job *j)
+{
+    struct ev_loop *loop = j->runner->loop;
+    ev_io_init(&j->on_output, on_output, j->pipe, EV_READ);
+    ev_io_init(&j->on_exit, on_exit_of, j->pidfd, EV_READ);
+    ev_timer_init(&j->on_timeout, on_timeout, (double)j->timeout_ms / 1000.0, 0.0);
+    j->on_output.data = j->on_exit.data = j->on_timeout.data = j;
+    ev_now_update(loop);
+    ev_io_start(loop, &j->on_output);
+    ev_io_start(loop, &j->on_exit);
+    ev_timer_start(loop, &j->on_timeout);
+}
+
+/* What the program reads: a file in memory, at its beginning, or nothing. -errno. */
+static int open_input(const struct program_job *job)
+{
+    int fd = job->input != NULL ? memfd_create("input", MFD_CLOEXEC) : open("/dev/null", O_RDONLY | O_CLOEXEC);
+    if (fd < 0 || job->input == NULL)
+        return fd < 0 ? -errno : fd;
+    ssize_t n = pwrite(fd, job->input, job->input_len, 0); /* which does not move it */
+    if (n == (ssize_t)job->input_len)
+        return fd;
+    int rc = n < 0 ? -errno : -ENOSPC;
+    close(fd);
+    return rc;
+}
+
+/* pid, pipe and pidfd of the job, or none of them. */
+static int spawn(struct job *j, const struct program_job *job)
+{
+    int ends[2], input = open_input(job);
+    if (input < 0)
+        return input;
+    if (pipe2(ends, O_CLOEXEC | O_NONBLOCK) != 0) {
+        int rc = -errno;
+        close(input);
+        return rc;
+    }
+    j->pid = program_child_fork(job->program, job->env, input, ends[1]);
+    int rc = j->pid < 0 ? -errno : 0;
+    close(input);
+    close(ends[1]);
+    if (rc == 0) {
+        j->pidfd = pidfd_open(j->pid, 0);
+        if (j->pidfd < 0) {
+            rc = -errno;
+            kill_group(j);
+            waitpid(j->pid, NULL, 0);
+        }
+    }
+    if (rc != 0) {
+        close(ends[0]);
+        return rc;
+    }
+    j->pipe = ends[0];
+    return 0;
+}
+
+int program_start(struct program_runner *r, const struct program_job *job, struct err *e)
+{
+    if (r->n_dying >= DYING_MAX)
+        return err_set(e, ERR_IO, "%u killed programs have not ended yet", r->n_dying);
+    struct job *j = malloc(sizeof(*j));
+    if (j == NULL)
+        return err_set(e, ERR_NOMEM, "%s", err_meaning(ERR_NOMEM));
+    *j = (struct job){
+        .runner = r,
+        .arg = job->arg,
+        .number = job->number,
+        .pipe = -1,
+        .pidfd = -1,
+        .timeout_ms = job->timeout_ms,
+        .read_max = job->program->output_max,
+    };
+    list_init(&j->link);
+    int rc = spawn(j, job);
+    if (rc != 0) {
+        free(j);
+        return err_set(e, ERR_IO, "cannot start a process: %s", strerror(-rc));
+    }
+    list_push(&r->running, &j->link);
+    watch(j);
+    return 0;
+}
+
+/* ── life ── */
+
+int program_runner_new(struct ev_loop *loop, program_done_fn *done, struct program_runner **out)
+{
+    struct program_runner *r = calloc(1, sizeof(*r));
+    if (r == NULL)
+        return ERR_NOMEM;
+    *r = (struct program_runner){.loop = loop, .done = done};
+    list_init(&r->running);
+    list_init(&r->dying);
+    *out = r;
+    return 0;
+}
+
+static void end_all(struct list *jobs)
+{
+    for (struct list *at = jobs->next; at != jobs; at = at->next)
+        kill_group(CONTAINER_OF(at, struct job, link));
+    while (!list_is_empty(jobs)) {
+        struct job *j = CONTAINER_OF(jobs->next, struct job, link);
+        siginfo_t end;
+        struct pollfd fd = {.fd = j->pidfd, .events = POLLIN};
+        if (poll(&fd, 1, REAP_MS) == 1)
+            (void)waitid(P_PIDFD, (id_t)j->pidfd, &end, WEXITED | WNOHANG);
+        job_free(j);
+    }
+}
+
+void program_runner_free(struct program_runner *r)
+{
+    if (r == NULL)
+        return;
+    end_all(&r->running);
+    end_all(&r->dying);
+    free(r);
+}

@@ -1,0 +1,224 @@
+/* The sandbox: no capabilities, no way to gain any, and a filter of system calls.
+ *
+ * Who finds a hole in a parser of network bytes wants to start a program, load a module, trace another process, or
+ * reach the seldom used parts of the kernel. None of that is among the calls that the server needs, so it fails.
+ * Scripts are programs: where some are configured, the filter is the other way round, and refuses what no check needs.
+ *
+ * What can go wrong: a library is updated and makes a call that is not in the table. It is told ENOSYS, as by an older
+ * kernel, which libraries know how to live with; the kernel's log has the call's number. `is_strict` is for finding
+ * such calls: the server's log has the name, and the process ends. */
+#include "config.h" /* _GNU_SOURCE, HAVE_SECCOMP */
+
+#include "sys/sandbox.h"
+
+#include <errno.h>
+#include <string.h>
+
+#include "sys/privileges.h"
+
+#if HAVE_SECCOMP
+#include <sched.h>
+#include <seccomp.h>
+#include <signal.h>
+#include <sys/socket.h>
+
+#include "base/log.h"
+
+#define CALLS_MAX 1024 /* numbers that have names */
+#define NAMESPACES                                                                                                     \
+    (CLONE_NEWNS | CLONE_NEWCGROUP | CLONE_NEWUTS | CLONE_NEWIPC | CLONE_NEWUSER | CLONE_NEWPID | CLONE_NEWNET)
+#ifdef __s390__
+#define CLONE_FLAGS 1 /* the argument of clone that has them */
+#else
+#define CLONE_FLAGS 0
+#endif
+
+/* What the server needs, by who needs it. Names that the machine's architecture or an older library does not have are
+ * passed over. Beside these: clone and socket, by their arguments. */
+static const char *const server_calls[] = {
+    /* any process: its end, its identity, clocks, random numbers */
+    "exit", "exit_group", "getpid", "getppid", "gettid", "getpgrp", "getpgid", "getsid", "getuid", "getuid32",
+    "geteuid", "geteuid32", "getgid", "getgid32", "getegid", "getegid32", "getresuid", "getresuid32", "getresgid",
+    "getresgid32", "getgroups", "getgroups32", "uname", "sysinfo", "getrusage", "times", "prctl", "clock_gettime",
+    "clock_gettime64", "clock_getres", "clock_getres_time64", "clock_nanosleep", "clock_nanosleep_time64", "nanosleep",
+    "gettimeofday", "time", "getrandom", "getcpu", "getrlimit", "ugetrlimit", "prlimit64", "restart_syscall",
+    /* memory: malloc, large pages */
+    "brk", "mmap", "mmap2", "munmap", "mremap", "mprotect", "madvise", "mincore", "msync", "mseal", "get_mempolicy",
+    /* threads: workers, the store's, look-ups of names, those of libcurl */
+    "clone3", "set_robust_list", "get_robust_list", "rseq", "set_tid_address", "futex", "futex_time64", "futex_waitv",
+    "futex_wake", "futex_wait", "futex_requeue", "membarrier", "sched_yield", "sched_getaffinity", "sched_setaffinity",
+    "sched_getparam", "sched_getscheduler", "sched_getattr", "sched_get_priority_max", "sched_get_priority_min",
+    /* signals: libev, abort, a server that is to end */
+    "rt_sigaction", "rt_sigprocmask", "rt_sigpending", "rt_sigreturn", "sigreturn", "rt_sigtimedwait",
+    "rt_sigtimedwait_time64", "sigaltstack", "tgkill", "kill", "pidfd_open",
+    /* loops: libev, workers, libcurl, the C library's resolver */
+    "epoll_create", "epoll_create1", "epoll_ctl", "epoll_wait", "epoll_pwait", "epoll_pwait2", "poll", "ppoll",
+    "ppoll_time64", "select", "_newselect", "pselect6", "pselect6_time64", "eventfd", "eventfd2", "timerfd_create",
+    "timerfd_settime", "timerfd_settime64", "timerfd_gettime", "timerfd_gettime64", "signalfd", "signalfd4", "alarm",
+    "setitimer", "getitimer", "pipe", "pipe2",
+    /* sockets: all of the above, the journal, name service daemons; descriptors that are handed to another process */
+    "socketpair", "bind", "connect", "listen", "accept", "accept4", "getsockname", "getpeername", "getsockopt",
+    "setsockopt", "send", "sendto", "sendmsg", "sendmmsg", "recv", "recvfrom", "recvmsg", "recvmmsg", "recvmmsg_time64",
+    "shutdown", "sendfile", "sendfile64", "memfd_create",
+    /* any descriptor */
+    "read", "readv", "write", "writev", "close", "close_range", "dup", "dup2", "dup3", "fcntl", "fcntl64", "ioctl",
+    "lseek", "_llseek", "fstat", "fstat64", "fstatfs", "fstatfs64",
+    /* files that are read: configuration, zones, certificates, time zones, /proc/self */
+    "open", "openat", "openat2", "stat", "stat64", "lstat", "lstat64", "newfstatat", "fstatat64", "statx", "statfs",
+    "statfs64", "access", "faccessat", "faccessat2", "readlink", "readlinkat", "getcwd", "chdir", "fchdir", "getdents",
+    "getdents64", "fadvise64", "fadvise64_64", "readahead",
+    /* folders that are watched */
+    "inotify_init", "inotify_init1", "inotify_add_watch", "inotify_rm_watch",
+    /* the store: SQLite, and the lock beside its file */
+    "pread64", "pwrite64", "preadv", "preadv2", "pwritev", "pwritev2", "fsync", "fdatasync", "sync_file_range",
+    "ftruncate", "ftruncate64", "fallocate", "flock", "fchmod", "fchown", "fchown32", "utimensat", "utimensat_time64",
+    /* folders and sockets that are made and removed */
+    "mkdir", "mkdirat", "rmdir", "unlink", "unlinkat", "rename", "renameat", "renameat2", "chmod", "fchmodat",
+    "fchmodat2", "umask", NULL};
+
+static const int server_families[] = {AF_UNIX, AF_INET, AF_INET6, AF_NETLINK};
+
+/* What no check needs, whoever runs it, and who breaks out does. */
+static const char *const hostile_calls[] = {
+    /* the kernel itself */
+    "init_module", "finit_module", "delete_module", "kexec_load", "kexec_file_load", "bpf", "perf_event_open",
+    "userfaultfd", "io_uring_setup", "io_uring_enter", "io_uring_register", "reboot", "acct", "iopl", "ioperm",
+    "modify_ldt", "vm86", "vm86old", "settimeofday", "clock_settime", "clock_settime64", "stime", "sethostname",
+    "setdomainname", "swapon", "swapoff",
+    /* other processes */
+    "ptrace", "process_vm_readv", "process_vm_writev", "kcmp", "pidfd_getfd", "process_madvise",
+    /* mounts and namespaces */
+    "mount", "umount", "umount2", "pivot_root", "chroot", "mount_setattr", "move_mount", "open_tree", "fsopen",
+    "fsconfig", "fsmount", "fspick", "unshare", "setns", "open_by_handle_at", NULL};
+
+/* ── strict: the name of the call in the log, then the end ── */
+
+static char *call_names[CALLS_MAX]; /* a signal handler cannot ask for them */
+
+static void find_names(void)
+{
+    for (int i = 0; i < CALLS_MAX; i++)
+        call_names[i] = seccomp_syscall_resolve_num_arch(seccomp_arch_native(), i);
+}
+
+/* The signal comes from the refused call itself, so the log can be written to: nobody was interrupted in the middle of
+ * it. */
+static void on_refused(int number, siginfo_t *info, void *context)
+{
+    unsigned call = (unsigned)info->si_syscall;
+    char text[24];
+    log_event(LOG_LEVEL_ERROR, "system_call_refused", "call",
+              call < CALLS_MAX && call_names[call] != NULL ? call_names[call] : log_num(text, call), "why",
+              "[server] sandbox is strict", NULL);
+    signal(SIGSYS, SIG_DFL);
+    raise(SIGSYS); /* when this handler returns */
+}
+
+static int watch_refused(void)
+{
+    struct sigaction action = {.sa_sigaction = on_refused, .sa_flags = SA_SIGINFO};
+    find_names();
+    return sigaction(SIGSYS, &action, NULL) == 0 ? 0 : -errno;
+}
+
+/* ── the filter ── */
+
+static int add_rules(scmp_filter_ctx filter, uint32_t action, const char *const *calls)
+{
+    int rc = 0;
+    for (; rc == 0 && *calls != NULL; calls++) {
+        int number = seccomp_syscall_resolve_name(*calls);
+        rc = number == __NR_SCMP_ERROR ? 0 : seccomp_rule_add(filter, action, number, 0);
+        rc = rc == -EDOM ? 0 : rc; /* of another architecture */
+    }
+    return rc;
+}
+
+static int allow_what_is_needed(scmp_filter_ctx filter)
+{
+    int rc = add_rules(filter, SCMP_ACT_ALLOW, server_calls);
+    if (rc == 0) {
+        rc = seccomp_rule_add(filter, SCMP_ACT_ALLOW, SCMP_SYS(clone), 1,
+                              SCMP_CMP(CLONE_FLAGS, SCMP_CMP_MASKED_EQ, NAMESPACES, 0));
+    }
+    for (size_t i = 0; rc == 0 && i < sizeof(server_families) / sizeof(server_families[0]); i++) {
+        rc = seccomp_rule_add(filter, SCMP_ACT_ALLOW, SCMP_SYS(socket), 1,
+                              SCMP_CMP(0, SCMP_CMP_EQ, (scmp_datum_t)server_families[i], 0));
+    }
+    return rc;
+}
+
+static int refuse_what_is_hostile(scmp_filter_ctx filter, uint32_t action)
+{
+    int rc = add_rules(filter, action, hostile_calls);
+    for (scmp_datum_t flag = 1; rc == 0 && flag <= NAMESPACES; flag <<= 1) {
+        if ((flag & NAMESPACES) != 0) {
+            rc = seccomp_rule_add(filter, action, SCMP_SYS(clone), 1,
+                                  SCMP_CMP(CLONE_FLAGS, SCMP_CMP_MASKED_EQ, flag, flag));
+        }
+    }
+    return rc;
+}
+
+static int load(scmp_filter_ctx filter, bool is_logged)
+{
+    int rc = seccomp_attr_set(filter, SCMP_FLTATR_CTL_TSYNC, 1);
+    if (rc == 0)
+        rc = seccomp_attr_set(filter, SCMP_FLTATR_CTL_LOG, is_logged); /* in the kernel's log */
+    if (rc == 0) {
+        /* Linux before 5.16 slows a filtered process down, lest it guess its own memory. It may read that anyway. */
+        rc = seccomp_attr_set(filter, SCMP_FLTATR_CTL_SSB, 1);
+    }
+    if (rc == 0)
+        rc = seccomp_attr_set(filter, SCMP_FLTATR_CTL_OPTIMIZE, 2); /* a tree: the table is long */
+    return rc == 0 ? seccomp_load(filter) : rc;
+}
+
+/* clone3 has its flags in memory, where no filter sees them. Without it the C library takes clone, for each thread:
+ * nothing to be told of. */
+static int do_without_clone3(void)
+{
+    scmp_filter_ctx filter = seccomp_init(SCMP_ACT_ALLOW);
+    if (filter == NULL)
+        return -ENOMEM;
+    int rc = seccomp_rule_add(filter, SCMP_ACT_ERRNO(ENOSYS), SCMP_SYS(clone3), 0);
+    if (rc == 0)
+        rc = load(filter, false);
+    seccomp_release(filter);
+    return rc;
+}
+
+static int filter_calls(const struct sandbox_options *o)
+{
+    const uint32_t refuse = o->is_strict ? SCMP_ACT_TRAP : SCMP_ACT_ERRNO(ENOSYS);
+    scmp_filter_ctx filter = seccomp_init(o->runs_programs ? SCMP_ACT_ALLOW : refuse);
+    if (filter == NULL)
+        return -ENOMEM;
+    int rc = o->runs_programs ? refuse_what_is_hostile(filter, refuse) : allow_what_is_needed(filter);
+    if (rc == 0 && o->is_strict)
+        rc = watch_refused();
+    if (rc == 0)
+        rc = load(filter, true);
+    seccomp_release(filter);
+    return rc;
+}
+
+static int load_filter(const struct sandbox_options *o, struct err *e)
+{
+    int rc = do_without_clone3();
+    if (rc == 0)
+        rc = filter_calls(o);
+    return rc == 0 ? 0 : err_set(e, ERR_IO, "cannot filter system calls: %s", strerror(-rc));
+}
+#else
+static int load_filter(const struct sandbox_options *o, struct err *e)
+{
+    return err_set(e, ERR_IO, "this rollcalld was built without a filter of system calls");
+}
+#endif
+
+int sandbox_enter(const struct sandbox_options *o, struct err *e)
+{
+    int rc = privileges_seal(e);
+    return rc == 0 ? load_filter(o, e) : rc;
+}

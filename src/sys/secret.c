@@ -1,0 +1,73 @@
+/* A secret in a file that everybody may read is none, so that is refused before its content is looked at. */
+#include "config.h" /* _GNU_SOURCE */
+
+#include "sys/secret.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+/* Reads until the end or `cap` bytes. Returns how many, -1 with errno. */
+static ssize_t read_some(int fd, char *out, size_t cap)
+{
+    size_t len = 0;
+    while (len < cap) {
+        ssize_t n = read(fd, out + len, cap - len);
+        if (n == 0)
+            break;
+        if (n > 0)
+            len += (size_t)n;
+        else if (errno != EINTR)
+            return -1;
+    }
+    return (ssize_t)len;
+}
+
+static int fail(const char *path, const char *what, struct err *e)
+{
+    return err_set(e, ERR_IO, "%s %s: %s", what, path, strerror(errno));
+}
+
+static int load_fd(int fd, const char *path, const char *what, size_t max, bool is_private, char **out, size_t *len,
+                   struct err *e)
+{
+    struct stat st;
+    if (fstat(fd, &st) != 0)
+        return fail(path, what, e);
+    if (is_private && (st.st_mode & (S_IRWXO | S_IWGRP)) != 0)
+        return err_set(e, ERR_BADARG, "%s %s is open to others; chmod 0640 %s", what, path, path);
+    char *text = malloc(max + 2);
+    if (text == NULL)
+        return err_set(e, ERR_NOMEM, "%s", err_meaning(ERR_NOMEM));
+    ssize_t n = read_some(fd, text, max + 1);
+    text[n > 0 ? n : 0] = '\0';
+    if (n < 0 || (size_t)n > max) {
+        int rc = n < 0 ? fail(path, what, e) : err_set(e, ERR_BADARG, "%s %s: more than %zu bytes", what, path, max);
+        secret_free(text);
+        return rc;
+    }
+    *out = text;
+    *len = (size_t)n;
+    return 0;
+}
+
+int secret_load(const char *path, const char *what, size_t max, bool is_private, char **out, size_t *len, struct err *e)
+{
+    int fd = open(path, O_RDONLY | O_CLOEXEC | O_NOCTTY);
+    if (fd < 0)
+        return fail(path, what, e);
+    int rc = load_fd(fd, path, what, max, is_private, out, len, e);
+    close(fd);
+    return rc;
+}
+
+void secret_free(char *text)
+{
+    if (text != NULL) {
+        explicit_bzero(text, strlen(text));
+        free(text);
+    }
+}

@@ -1,0 +1,207 @@
+#include "config.h" /* _GNU_SOURCE */
+#include "tests/conformance/etcd_members.h"
+
+#include <arpa/inet.h>
+#include <fcntl.h>
+#include <ftw.h>
+#include <signal.h>
+#include <stdint.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/prctl.h>
+#include <sys/socket.h>
+#include <sys/un.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+#include "base/clock.h"
+#include "base/must.h"
+#include "base/rng.h"
+
+#define ARGUMENTS_MAX 48
+#define PORT_FIRST    10240 /* below those that Linux gives to whoever asks for any */
+#define PORT_LAST     32767
+
+struct etcd_members {
+    unsigned n;
+    const char *const *more;
+    int held[2 * ETCD_MEMBERS_MAX]; /* what makes their ports ours */
+    unsigned n_held;
+    char program[512], folder[64], cluster[256];
+    struct {
+        pid_t pid; /* 0: not running */
+        char client[32], peer[32];
+    } members[ETCD_MEMBERS_MAX];
+};
+
+static bool find_program(char *out, size_t cap)
+{
+    const char *tools = getenv("ROLLCALL_TEST_TOOLS");
+    const char *const folders[] = {tools != NULL ? tools : "", ""};
+    for (int i = 0; i < 2; i++) {
+        snprintf(out, cap, "%s/usr/bin/etcd", folders[i]);
+        if (access(out, X_OK) == 0)
+            return true;
+    }
+    return false;
+}
+
+static bool can_bind(int type, uint16_t port)
+{
+    struct sockaddr_in at = {.sin_family = AF_INET, .sin_addr.s_addr = htonl(INADDR_LOOPBACK), .sin_port = htons(port)};
+    int fd = socket(AF_INET, type | SOCK_CLOEXEC, 0);
+    must(fd >= 0);
+    int rc = bind(fd, (struct sockaddr *)&at, sizeof(at));
+    close(fd);
+    return rc == 0;
+}
+
+/* The descriptor that holds this port for us, or -1 if another test has it. */
+static int hold(uint16_t port)
+{
+    struct sockaddr_un name = {.sun_family = AF_UNIX}; /* an abstract one: it begins with '\0' */
+    int len = snprintf(name.sun_path + 1, sizeof(name.sun_path) - 1, "rollcall-test-port-%u", port);
+    int fd = socket(AF_UNIX, SOCK_DGRAM | SOCK_CLOEXEC, 0);
+    must(fd >= 0);
+    socklen_t size = (socklen_t)(offsetof(struct sockaddr_un, sun_path) + 1 + (size_t)len);
+    if (bind(fd, (struct sockaddr *)&name, size) == 0)
+        return fd;
+    close(fd);
+    return -1;
+}
+
+/* A member comes back on its ports, which nobody may have taken meanwhile: as tests/lib/ports.py says. */
+static void free_address(struct etcd_members *m, struct rng *rng, char out[32])
+{
+    for (;;) {
+        uint16_t port = (uint16_t)(PORT_FIRST + rng_below(rng, PORT_LAST - PORT_FIRST + 1));
+        int fd = hold(port);
+        if (fd >= 0 && can_bind(SOCK_STREAM, port)) {
+            m->held[m->n_held++] = fd;
+            snprintf(out, 32, "127.0.0.1:%u", port);
+            return;
+        }
+        if (fd >= 0)
+            close(fd);
+    }
+}
+
+static bool has_tls(const struct etcd_members *m)
+{
+    for (const char *const *a = m->more; a != NULL && *a != NULL; a++)
+        if (strcmp(*a, "--cert-file") == 0)
+            return true;
+    return false;
+}
+
+/* In the child. Members say what is wrong in FOLDER/log. They do not wait for the disk, which others may keep busy:
+ * what a killed process has written is there all the same. */
+static _Noreturn void run(const struct etcd_members *m, unsigned i, pid_t parent)
+{
+    char name[8], data[80], client[48], peer[48], log[80];
+    snprintf(name, sizeof(name), "m%u", i);
+    snprintf(data, sizeof(data), "%s/%s", m->folder, name);
+    snprintf(log, sizeof(log), "%s/log", m->folder);
+    snprintf(client, sizeof(client), "%s://%s", has_tls(m) ? "https" : "http", m->members[i].client);
+    snprintf(peer, sizeof(peer), "http://%s", m->members[i].peer);
+    const char *arguments[ARGUMENTS_MAX] = {m->program, "--name",
+                                            name,       "--data-dir",
+                                            data,       "--listen-client-urls",
+                                            client,     "--advertise-client-urls",
+                                            client,     "--listen-peer-urls",
+                                            peer,       "--initial-advertise-peer-urls",
+                                            peer,       "--initial-cluster",
+                                            m->cluster, "--heartbeat-interval",
+                                            "50",       "--election-timeout",
+                                            "500",      "--logger",
+                                            "zap",      "--log-level",
+                                            "error",    "--unsafe-no-fsync"};
+    size_t n = 0;
+    while (arguments[n] != NULL)
+        n++;
+    for (const char *const *a = m->more; a != NULL && *a != NULL; a++) {
+        must(n < ARGUMENTS_MAX - 1);
+        arguments[n++] = *a;
+    }
+    int fd = open(log, O_WRONLY | O_CREAT | O_APPEND, 0600);
+    dup2(fd, 1);
+    dup2(fd, 2);
+    prctl(PR_SET_PDEATHSIG, SIGKILL);
+    if (getppid() == parent)
+        execv(m->program, (char **)(uintptr_t)arguments);
+    _exit(127);
+}
+
+void etcd_members_start(struct etcd_members *m, unsigned i)
+{
+    pid_t parent = getpid();
+    m->members[i].pid = fork();
+    must(m->members[i].pid >= 0);
+    if (m->members[i].pid == 0)
+        run(m, i, parent);
+}
+
+struct etcd_members *etcd_members_new(unsigned n, const char *const *arguments)
+{
+    struct etcd_members *m = calloc(1, sizeof(*m));
+    must(m != NULL && n <= ETCD_MEMBERS_MAX);
+    m->n = n;
+    m->more = arguments;
+    if (!find_program(m->program, sizeof(m->program))) {
+        free(m);
+        return NULL;
+    }
+    strcpy(m->folder, "/tmp/rollcall-etcd-XXXXXX");
+    must(mkdtemp(m->folder) != NULL);
+    struct rng rng = {.state = clock_wall_us() ^ ((uint64_t)getpid() << 40)};
+    for (unsigned i = 0; i < n; i++) {
+        size_t len = strlen(m->cluster);
+        free_address(m, &rng, m->members[i].client);
+        free_address(m, &rng, m->members[i].peer);
+        snprintf(m->cluster + len, sizeof(m->cluster) - len, "%sm%u=http://%s", i > 0 ? "," : "", i,
+                 m->members[i].peer);
+    }
+    for (unsigned i = 0; i < n; i++)
+        etcd_members_start(m, i);
+    return m;
+}
+
+const char *etcd_members_endpoint(const struct etcd_members *m, unsigned i)
+{
+    return m->members[i].client;
+}
+
+void etcd_members_signal(struct etcd_members *m, unsigned i, int signal)
+{
+    must(m->members[i].pid > 0 && kill(m->members[i].pid, signal) == 0);
+    if (signal == SIGSTOP) { /* one thread takes the signal, and the others go on until it has run */
+        int status;
+        must(waitpid(m->members[i].pid, &status, WUNTRACED) == m->members[i].pid && WIFSTOPPED(status));
+    }
+}
+
+void etcd_members_end(struct etcd_members *m, unsigned i, int signal)
+{
+    etcd_members_signal(m, i, signal);
+    waitpid(m->members[i].pid, NULL, 0);
+    m->members[i].pid = 0;
+}
+
+static int delete_one(const char *path, const struct stat *st, int type, struct FTW *at)
+{
+    return remove(path);
+}
+
+void etcd_members_free(struct etcd_members *m)
+{
+    if (m == NULL)
+        return;
+    for (unsigned i = 0; i < m->n; i++)
+        if (m->members[i].pid > 0)
+            etcd_members_end(m, i, SIGKILL);
+    while (m->n_held > 0)
+        close(m->held[--m->n_held]);
+    nftw(m->folder, delete_one, 16, FTW_DEPTH | FTW_PHYS);
+    free(m);
+}

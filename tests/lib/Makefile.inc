@@ -1,0 +1,17 @@
+# Fixtures (c/) and fake peers (fakes/) that several features use. A test adds them to its _SOURCES.
+http_world = tests/lib/c/http_world.c tests/lib/c/http_world.h
+protocol_world = tests/lib/c/protocol_world.c tests/lib/c/protocol_world.h
+scene = tests/lib/c/scene.c tests/lib/c/scene.h
+source_file = tests/lib/c/source_file.c tests/lib/c/source_file.h
+grpc_target = tests/lib/fakes/grpc_target.c tests/lib/fakes/grpc_target.h
+http_target = tests/lib/fakes/http_target.c tests/lib/fakes/http_target.h
+world = tests/lib/c/world.c tests/lib/c/world.h tests/lib/c/world_private.h tests/lib/c/world_shared.c
+etcd_model_sources = tests/lib/c/arena.c tests/lib/c/arena.h tests/lib/fakes/etcd_model.c \
+	tests/lib/fakes/etcd_model.h tests/lib/fakes/etcd_model_private.h tests/lib/fakes/etcd_model_server.c \
+	tests/lib/fakes/etcd_model_watch.c tests/lib/fakes/etcd_store.c tests/lib/fakes/etcd_store.h \
+	tests/lib/c/virtual_time.c tests/lib/c/virtual_time.h
+
+# To inject allocation failures, add $(heap) to _SOURCES and set _LDFLAGS to $(WRAP_HEAP).
+heap = tests/lib/c/heap.c tests/lib/c/heap.h
+WRAP_HEAP = $(AM_LDFLAGS) -Wl,--wrap=malloc -Wl,--wrap=calloc -Wl,--wrap=realloc -Wl,--wrap=strdup \
+	-Wl,--wrap=free

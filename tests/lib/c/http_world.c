@@ -1,0 +1,220 @@
+/* What http/io/server does with a loop and sockets, done with texts and a clock that the test moves. */
+#include "tests/lib/c/http_world.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/must.h"
+#include "http/cache.h"
+#include "http/consul/ids.h"
+#include "http/tokens.h"
+
+#define STEP_MS        100
+#define START_REVISION 1000
+#define STREAM_BUDGET  100 /* small: a list is written in many pieces */
+#define RUNS_MAX       10000
+
+/* ── a publisher that publishes nothing ── */
+
+void publish_effect(struct publisher *p, const struct effect *x, bool can_wait)
+{
+}
+
+int publish_flush(struct publisher *p, uint64_t now_ms, uint64_t mono_ms)
+{
+    return 0;
+}
+
+uint64_t publish_next_ms(const struct publisher *p)
+{
+    return UINT64_MAX;
+}
+
+/* ── hooks ── */
+
+static void on_reply(void *arg, const struct effect *reply)
+{
+    struct http_world *w = arg;
+    struct http_call *call = w->asking;
+    if (call != NULL && reply->u.reply.request == REQUEST_HTTP) {
+        w->asking = NULL;
+        w->outcome = http_call_run(call, reply, false);
+    }
+}
+
+static void on_probe(void *arg, const struct probe_job *job)
+{
+}
+
+static void on_changed(void *arg)
+{
+}
+
+static void on_change(void *arg, const struct effect *x)
+{
+    struct http_world *w = arg;
+    notices_change(w->notices, x, w->time.wall_us);
+    (void)http_server_changed(&w->server, x);
+}
+
+/* ── life ── */
+
+void http_world_init(struct http_world *w, const char *tokens)
+{
+    static const struct service_policy policy = {.ttl_s = 5, .max_answers = 8};
+    struct core_hooks hooks = {
+        .arg = w, .reply = on_reply, .probe = on_probe, .changed = on_changed, .change = on_change};
+    struct err e;
+    memset(w, 0, sizeof(*w));
+    w->options =
+        (struct registry_options){.lease_default_ms = 30000,
+                                  .lease_min_ms = 1000,
+                                  .lease_max_ms = 86400000,
+                                  .session_grace_ms = 5000,
+                                  .allow_permanent = true,
+                                  .max_services = 100,
+                                  .max_instances = 20000,
+                                  .expiry_slice = 1000,
+                                  .limits = {.tags = 8, .meta = 16, .ports = 8, .checks = 4, .meta_bytes = 2048}};
+    w->time = (struct core_time){.now_ms = 1000, .mono_ms = 1000, .wall_us = 1700000000000000};
+    must(registry_new(&w->options, &policy, START_REVISION, 1, w->time.now_ms, &w->registry) == 0);
+    must(store_memory.open(NULL, NULL, NULL, &w->store, &e) == 0);
+    must(health_new(16, 1, w->time.now_ms, &w->health) == 0);
+    must(changes_new(8, registry_revision(w->registry), &w->changes) == 0);
+    must(notices_new(8, 1, w->registry, &w->notices) == 0);
+    struct core_parts parts = {.registry = w->registry,
+                               .publisher = (struct publisher *)w,
+                               .health = w->health,
+                               .changes = w->changes,
+                               .store_vtable = &store_memory,
+                               .store = w->store};
+    must(core_new(&parts, &hooks, &w->core) == 0);
+    must(tokens == NULL || http_tokens_parse(tokens, strlen(tokens), "tokens", &w->tokens, &e) == 0);
+    w->server = (struct http_server){.parts = core_parts(w->core),
+                                     .notices = w->notices,
+                                     .options = &w->options,
+                                     .time = &w->time,
+                                     .tokens = w->tokens,
+                                     .version = "0.1.0",
+                                     .node = "n1",
+                                     .node_address = "10.1.1.1",
+                                     .catalog_revision = START_REVISION,
+                                     .end_revision = START_REVISION};
+    must(http_ids_new(w->registry, 1, &w->server.ids) == 0);
+    w->server.cache = http_cache_new(1);
+    must(w->server.cache != NULL);
+    buf_init(&w->body, 0);
+}
+
+void http_world_fini(struct http_world *w)
+{
+    core_turn(w->core, &w->time);
+    http_reply_unref(w->reply);
+    buf_fini(&w->body);
+    http_cache_free(w->server.cache);
+    http_ids_free(w->server.ids);
+    http_tokens_free(w->tokens);
+    core_free(w->core);
+    changes_free(w->changes);
+    notices_free(w->notices);
+    health_free(w->health);
+    store_memory.close(w->store);
+    registry_free(w->registry);
+}
+
+void http_advance(struct http_world *w, uint64_t ms)
+{
+    while (ms > 0) {
+        uint64_t step = ms < STEP_MS ? ms : STEP_MS;
+        w->time.now_ms += step;
+        w->time.mono_ms += step;
+        w->time.wall_us += 1000 * step;
+        core_turn(w->core, &w->time);
+        ms -= step;
+    }
+}
+
+/* ── requests ── */
+
+static void pump(struct http_world *w, struct http_call *call)
+{
+    enum http_pump pumped = HTTP_PUMP_MORE;
+    for (w->n_pieces = 0; pumped != HTTP_PUMP_END && !w->body.failed; w->n_pieces++) {
+        must(w->n_pieces < RUNS_MAX);
+        pumped = call->stream->pump(call->stream, &w->server, pumped == HTTP_PUMP_CURRENT, &w->body, STREAM_BUDGET);
+    }
+}
+
+/* Runs until there is a reply. */
+static void run(struct http_world *w, struct http_call *call)
+{
+    w->outcome = http_call_run(call, NULL, false);
+    for (unsigned runs = 0; w->outcome == HTTP_EVENT || w->outcome == HTTP_WAIT; runs++) {
+        must(runs < RUNS_MAX);
+        if (w->outcome == HTTP_WAIT) {
+            must(call->wait.until_ms > w->time.now_ms);
+            http_advance(w, call->wait.until_ms - w->time.now_ms);
+            w->outcome = http_call_run(call, NULL, true);
+            continue;
+        }
+        struct event ev = call->event;
+        ev.request = REQUEST_HTTP;
+        w->asking = call;
+        core_event(w->core, &ev, &w->time);
+        http_event_release(&ev);
+        for (unsigned turns = 0; w->asking != NULL; turns++) {
+            must(turns < RUNS_MAX);
+            http_advance(w, 1);
+        }
+    }
+    if (w->outcome == HTTP_STREAM)
+        pump(w, call);
+}
+
+static enum http_method method_of(const char *line)
+{
+    return strncmp(line, "GET ", 4) == 0    ? HTTP_GET
+           : strncmp(line, "PUT ", 4) == 0  ? HTTP_PUT
+           : strncmp(line, "POST ", 5) == 0 ? HTTP_POST
+                                            : HTTP_OTHER;
+}
+
+int http_ask_as(struct http_world *w, const char *token, const char *line, const char *body)
+{
+    struct http_request request = {
+        .method = method_of(line), .method_name = "X", .token = token, .body = body, .body_len = strlen(body)};
+    struct http_call call = {.server = &w->server, .request = &request};
+    const char *space = strchr(line, ' ');
+    char *target = malloc(strlen(line) + 1);
+    http_reply_unref(w->reply);
+    w->reply = NULL;
+    w->text = "";
+    buf_reset(&w->body);
+    if (target == NULL)
+        return 0;
+    strcpy(target, space != NULL ? space + 1 : "");
+    if (http_target_parse(target, &request.target) != 0)
+        (void)http_fail(&call, 400, "target");
+    else if (http_call_begin(&call, &w->server, &request))
+        run(w, &call);
+    if (call.reply != NULL && !call.reply->body.failed && !w->body.failed) {
+        w->reply = http_reply_ref(call.reply);
+        w->text = call.stream != NULL ? buf_cstr(&w->body) : buf_cstr(&w->reply->body);
+    }
+    http_call_fini(&call);
+    free(target);
+    return w->reply != NULL ? w->reply->status : 0;
+}
+
+int http_ask(struct http_world *w, const char *line, const char *body)
+{
+    return http_ask_as(w, NULL, line, body);
+}
+
+const char *http_header(const struct http_world *w, const char *name)
+{
+    for (size_t i = 0; w->reply != NULL && i < w->reply->n_headers; i++)
+        if (strcmp(w->reply->headers[i].name, name) == 0)
+            return w->reply->headers[i].value;
+    return NULL;
+}

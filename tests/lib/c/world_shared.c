@@ -1,0 +1,154 @@
+/* The commands of a world whose store other nodes share: see world.h. The store here has no other nodes; a script says
+ * what they write and answer. Revisions go on from what the registry knows, unless the script gives one. */
+#include "tests/lib/c/world_private.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "base/must.h"
+
+#define OWNER_LEASE_MS 30000 /* that another node says to have renewed */
+
+static struct owner *find_owner(struct world *w, const char *name)
+{
+    static const char *const names[WORLD_OWNERS] = {"north", "south", "east", "west"};
+    for (size_t i = 0; name != NULL && i < WORLD_OWNERS; i++) {
+        if (strcmp(names[i], name) != 0)
+            continue;
+        w->owners[i].name = names[i];
+        return &w->owners[i];
+    }
+    must(name == NULL);
+    return NULL;
+}
+
+void world_tell_shared(struct world *w, const struct store_op *op)
+{
+    if (op->kind == STORE_PASS)
+        buf_printf(&w->out, " %s to %s",
+                   op->status == CHECK_NONE ? "renewal" : check_status_name((enum check_status)op->status),
+                   op->owner->name);
+    if (op->kind == STORE_PASS || op->kind == STORE_SYNC)
+        return;
+    if (op->kind == STORE_DELETE)
+        buf_printf(&w->out, " %s", change_kind_name((enum change_kind)op->reason));
+    must((op->desc != NULL) == (op->kind != STORE_DELETE));
+    buf_printf(&w->out, "%s%s%s%s, base %" PRIu64, op->is_draining ? " (draining)" : "",
+               op->has_passed ? ", passed" : "", op->owner != NULL ? ", of " : "",
+               op->owner != NULL ? op->owner->name : "", op->base);
+}
+
+void world_answer_shared(struct world *w, struct store_news *news)
+{
+    enum store_op_kind kind = w->ops[0].kind;
+    if (news->kind != NEWS_DONE || kind == STORE_SYNC)
+        return;
+    if (kind != STORE_PASS) {
+        news->revision = registry_revision(w->registry) + 1;
+        return;
+    }
+    news->kind = w->owner_code == ERR_UNAVAILABLE ? NEWS_FAILED : NEWS_DONE;
+    news->code = w->owner_code;
+    news->text = "so says the owner";
+    news->lease_ms = OWNER_LEASE_MS;
+}
+
+static void feed(struct world *w, enum store_news_kind kind, const struct store_record *record)
+{
+    const struct store_news news = {.kind = kind, .record = record};
+    const struct event ev = {.type = EVENT_STORE, .u.news = &news};
+    world_step(w, &ev);
+}
+
+/* The store says no more of writes that were decided before this one. */
+static void overtake(struct world *w, const struct store_record *rec)
+{
+    char name[2 * FOLDED_TEXT_MAX];
+    size_t n = 0;
+    snprintf(name, sizeof(name), "%s/%s", rec->service, rec->id);
+    for (size_t i = 0; i < w->n_ops; i++) {
+        const struct world_op *op = &w->ops[i];
+        if (op->kind >= STORE_PASS || strcmp(op->name, name) != 0 || op->base >= rec->revision)
+            w->ops[n++] = *op;
+    }
+    w->n_ops = n;
+}
+
+static enum change_kind reason_of(const char *name)
+{
+    enum change_kind kind = CHANGE_REGISTERED;
+    while (name != NULL && strcmp(change_kind_name(kind), name) != 0)
+        kind++;
+    return name != NULL ? kind : CHANGE_DEREGISTERED;
+}
+
+static void do_copy(struct world *w, const struct words *a)
+{
+    bool is_instance = a->n > 4 && strchr(a->at[4], '=') == NULL;
+    const char *revision = world_option(a, "revision", 0), *hold = world_option(a, "hold", 0);
+    struct store_record rec = {.service = a->at[1],
+                               .id = a->at[2],
+                               .desc = is_instance ? world_describe(w, a) : NULL,
+                               .state = (uint8_t)world_state_of(world_option(a, "state", 0)),
+                               .is_draining = world_option(a, "draining", 0) != NULL,
+                               .hold_ms = hold != NULL ? world_ms(hold) : 0,
+                               .owner = find_owner(w, world_option(a, "owner", 0)),
+                               .reason = (uint8_t)reason_of(world_option(a, "reason", 0)),
+                               .has_passed = world_option(a, "passed", 0) != NULL,
+                               .revision =
+                                   revision != NULL ? world_number(revision) : registry_revision(w->registry) + 1};
+    if (rec.state == STATE_NONE)
+        rec.state = STATE_PASSING;
+    overtake(w, &rec);
+    feed(w, NEWS_COPIED, &rec);
+    description_unref(rec.desc);
+}
+
+static void do_orphan(struct world *w, const struct words *a)
+{
+    feed(w, NEWS_ORPHANED, &(struct store_record){.service = a->at[1], .id = a->at[2]});
+}
+
+static void do_pause(struct world *w, const struct words *a)
+{
+    feed(w, a->at[0][0] == 'p' ? NEWS_PAUSED : NEWS_RESUMED, NULL);
+}
+
+static void do_owners(struct world *w, const struct words *a)
+{
+    w->owner_code = strcmp(a->at[1], "ok") == 0      ? 0
+                    : strcmp(a->at[1], "away") == 0  ? ERR_UNAVAILABLE
+                    : strcmp(a->at[1], "moved") == 0 ? ERR_MOVED
+                                                     : ERR_BADARG;
+}
+
+static void do_shared(struct world *w, const struct words *a)
+{
+    const char *slack = world_option(a, "slack", 0);
+    uint64_t revision = registry_revision(w->registry);
+    registry_free(w->registry);
+    w->options.is_shared = true;
+    w->options.lease_slack_ms = slack != NULL ? (uint32_t)world_ms(slack) : 0;
+    int rc = registry_new(&w->options, &w->policy, revision, 7, w->now_ms, &w->registry);
+    must(rc == 0);
+}
+
+static const struct {
+    const char *verb;
+    size_t words;
+    void (*run)(struct world *w, const struct words *a);
+} verbs[] = {{"copy", 4, do_copy},    {"orphan", 3, do_orphan}, {"pause", 1, do_pause},
+             {"resume", 1, do_pause}, {"owners", 2, do_owners}, {"shared", 1, do_shared}};
+
+void world_shared_command(struct world *w, const struct words *a)
+{
+    for (size_t i = 0; i < sizeof(verbs) / sizeof(verbs[0]); i++) {
+        if (strcmp(verbs[i].verb, a->at[0]) != 0)
+            continue;
+        must(a->n >= verbs[i].words);
+        verbs[i].run(w, a);
+        return;
+    }
+    must(!"a verb");
+}

@@ -1,0 +1,285 @@
+/* Calls of the model: a request travels to etcd, is done there, and its answer travels back; meanwhile a deadline runs
+ * at the client.
+ *
+ *     call ──► travels ──► (waits for the link, for a leader) ──► done in the store ──► answer travels ──► `done`
+ *                 └── lost: nothing is done                            └── lost: nobody hears of it
+ *
+ * The two ends live by themselves: the client may have given up, or be dead, long before its write is done. A call is
+ * freed when neither needs it any more. */
+#include "tests/lib/fakes/etcd_model_private.h"
+
+#include <stdlib.h>
+
+#include "base/must.h"
+
+#define AGAIN_US 500000 /* a message that cannot arrive is sent again within */
+#define GIVEN_UP 100    /* permille: by then for the last time */
+#define ENDS_MAX 1000   /* rounds of calls that beget calls while their client ends */
+
+/* ── the way ── */
+
+static void free_if_over(struct call *c)
+{
+    struct etcd_client *client = c->client;
+    if (!c->is_heard || vtimer_is_armed(&c->request) || vtimer_is_armed(&c->answer))
+        return;
+    arena_free(&c->arena);
+    free(c);
+    if (--client->n_calls == 0 && client->is_disconnected)
+        free(client);
+}
+
+/* Frees the call, or leaves it to its request. */
+static void tell(struct call *c)
+{
+    bool ok = c->code == 0;
+    vtimer_disarm(&c->deadline);
+    vtimer_disarm(&c->answer);
+    list_remove(&c->link);
+    switch (c->kind) {
+    case CALL_RANGE:
+        c->done.range(c->arg, c->code, c->why, ok ? &c->result.range : NULL);
+        break;
+    case CALL_TXN:
+        c->done.txn(c->arg, c->code, c->why, ok ? &c->result.txn : NULL);
+        break;
+    case CALL_GRANT:
+    case CALL_KEEPALIVE:
+        c->done.lease(c->arg, c->code, c->why, ok ? c->result.lease[0] : 0, ok ? c->result.lease[1] : 0);
+        break;
+    case CALL_STATUS:
+        c->done.status(c->arg, c->code, c->why, ok ? &c->result.status : NULL);
+        break;
+    case CALL_REVOKE:
+    case CALL_COMPACT:
+        c->done.plain(c->arg, c->code, c->why);
+        break;
+    }
+    c->is_heard = true;
+    free_if_over(c);
+}
+
+/* Nobody knows what became of it; its request may still be on the way. */
+static void give_up(struct call *c, const char *why)
+{
+    c->code = ERR_UNAVAILABLE;
+    c->why = why;
+    tell(c);
+}
+
+static void on_deadline(struct vtimer *t)
+{
+    give_up(CONTAINER_OF(t, struct call, deadline), "no answer in time");
+}
+
+/* Some connections tell that they broke, others are silent. */
+static void lose(struct call *c)
+{
+    struct etcd_model *m = c->client->model;
+    if (!c->is_heard && rng_chance(&m->rng, 500)) {
+        uint64_t soon = model_travel_us(m) + rng_below(&m->rng, AGAIN_US);
+        if (c->deadline.due_us > m->time->now_us + soon)
+            vtimer_arm(&c->deadline, soon);
+    }
+    free_if_over(c);
+}
+
+/* True: not now; it is sent again, or was lost. */
+static bool must_wait(struct call *c, struct vtimer *t, bool is_possible)
+{
+    struct etcd_model *m = c->client->model;
+    if (is_possible)
+        return false;
+    if (rng_chance(&m->rng, GIVEN_UP))
+        lose(c);
+    else
+        vtimer_arm(t, MESSAGE_US + rng_below(&m->rng, AGAIN_US));
+    return true;
+}
+
+static void on_request(struct vtimer *t)
+{
+    struct call *c = CONTAINER_OF(t, struct call, request);
+    struct etcd_model *m = c->client->model;
+    bool is_local = c->kind == CALL_STATUS || (c->kind == CALL_RANGE && c->ask.range.is_serializable);
+    if (must_wait(c, t, !c->client->is_cut && (is_local || model_has_leader(m))))
+        return;
+    if (c->cluster == m->store.cluster)
+        model_do_call(c);
+    if (c->is_heard)
+        free_if_over(c);
+    else if (c->cluster != m->store.cluster || rng_chance(&m->rng, m->faults.lost_permille))
+        lose(c);
+    else
+        vtimer_arm(&c->answer, model_travel_us(m));
+}
+
+static void on_answer(struct vtimer *t)
+{
+    struct call *c = CONTAINER_OF(t, struct call, answer);
+    if (!must_wait(c, t, !c->client->is_back_cut))
+        tell(c);
+}
+
+/* ── the table of functions ── */
+
+static struct call *begin(struct etcd *e, enum kind kind, uint32_t timeout_ms, void *arg)
+{
+    struct etcd_client *client = client_of(e);
+    struct etcd_model *m = client->model;
+    struct call *c = calloc(1, sizeof(*c));
+    must(c != NULL && !client->is_disconnected);
+    c->client = client;
+    c->cluster = m->store.cluster;
+    c->kind = kind;
+    c->arg = arg;
+    c->why = "";
+    vtimer_init(&c->request, m->time, NULL, on_request);
+    vtimer_init(&c->answer, m->time, client->host, on_answer);
+    vtimer_init(&c->deadline, m->time, client->host, on_deadline);
+    list_push(&client->calls, &c->link);
+    client->n_calls++;
+    client->n_asked++;
+    vtimer_arm(&c->deadline, (uint64_t)timeout_ms * 1000);
+    if (client->is_ended)
+        return c;
+    if (rng_chance(&m->rng, m->faults.lost_permille))
+        lose(c);
+    else
+        vtimer_arm(&c->request, model_travel_us(m));
+    return c;
+}
+
+static void model_range(struct etcd *e, const struct etcd_range *r, uint32_t timeout_ms, etcd_range_done *done,
+                        void *arg)
+{
+    struct call *c = begin(e, CALL_RANGE, timeout_ms, arg);
+    c->done.range = done;
+    c->ask.range = *r;
+    c->ask.range.key = arena_copy(&c->arena, r->key, r->key_len);
+    c->ask.range.end = r->end != NULL ? arena_copy(&c->arena, r->end, r->end_len) : NULL;
+}
+
+static void model_txn(struct etcd *e, const struct etcd_txn *t, uint32_t timeout_ms, etcd_txn_done *done, void *arg)
+{
+    struct call *c = begin(e, CALL_TXN, timeout_ms, arg);
+    c->done.txn = done;
+    c->ask.txn = etcd_txn_copy(&c->arena, t);
+}
+
+static void model_grant(struct etcd *e, int64_t ttl_s, uint32_t timeout_ms, etcd_lease_done *done, void *arg)
+{
+    struct call *c = begin(e, CALL_GRANT, timeout_ms, arg);
+    c->done.lease = done;
+    c->ask.number = ttl_s;
+}
+
+static void model_keepalive(struct etcd *e, int64_t lease, uint32_t timeout_ms, etcd_lease_done *done, void *arg)
+{
+    struct call *c = begin(e, CALL_KEEPALIVE, timeout_ms, arg);
+    c->done.lease = done;
+    c->ask.number = lease;
+}
+
+static void model_revoke(struct etcd *e, int64_t lease, uint32_t timeout_ms, etcd_done *done, void *arg)
+{
+    struct call *c = begin(e, CALL_REVOKE, timeout_ms, arg);
+    c->done.plain = done;
+    c->ask.number = lease;
+}
+
+static void model_status(struct etcd *e, size_t endpoint, uint32_t timeout_ms, etcd_status_done *done, void *arg)
+{
+    struct call *c = begin(e, CALL_STATUS, timeout_ms, arg);
+    c->done.status = done;
+    c->ask.number = (int64_t)endpoint;
+}
+
+static void ask_compact(struct etcd *e, int64_t revision, uint32_t timeout_ms, etcd_done *done, void *arg)
+{
+    struct call *c = begin(e, CALL_COMPACT, timeout_ms, arg);
+    c->done.plain = done;
+    c->ask.number = revision;
+}
+
+static const struct etcd_vtable model_vtable = {
+    .range = model_range,
+    .txn = model_txn,
+    .watch = model_watch,
+    .cancel = model_cancel,
+    .grant = model_grant,
+    .keepalive = model_keepalive,
+    .revoke = model_revoke,
+    .status = model_status,
+    .compact = ask_compact,
+};
+
+/* ── clients ── */
+
+struct etcd *etcd_model_connect(struct etcd_model *m, struct vhost *host)
+{
+    struct etcd_client *c = calloc(1, sizeof(*c));
+    must(c != NULL);
+    c->etcd.vtable = &model_vtable;
+    c->model = m;
+    c->host = host;
+    c->number = ++m->n_clients;
+    list_init(&c->calls);
+    list_init(&c->watchers);
+    list_push(&m->clients, &c->link);
+    return &c->etcd;
+}
+
+unsigned etcd_model_number(const struct etcd *e)
+{
+    return ((const struct etcd_client *)(const void *)e)->number;
+}
+
+uint64_t etcd_model_asked(const struct etcd *e)
+{
+    return ((const struct etcd_client *)(const void *)e)->n_asked;
+}
+
+void etcd_model_end(struct etcd *e)
+{
+    struct etcd_client *c = client_of(e);
+    c->is_ended = true;
+    for (struct list *at = c->calls.next; at != &c->calls; at = at->next) {
+        struct vtimer *request = &CONTAINER_OF(at, struct call, link)->request;
+        if (vtimer_is_armed(request) && c->model->faults.dead_us > 0 && rng_chance(&c->model->rng, 500))
+            vtimer_arm(request, rng_below(&c->model->rng, c->model->faults.dead_us));
+    }
+    for (unsigned n = 0; !list_is_empty(&c->calls); n++) {
+        must(n < ENDS_MAX);
+        give_up(CONTAINER_OF(c->calls.next, struct call, link), "the client ends");
+    }
+}
+
+void etcd_model_disconnect(struct etcd *e)
+{
+    struct etcd_client *c = client_of(e);
+    must(c->is_ended && list_is_empty(&c->calls) && list_is_empty(&c->watchers));
+    list_remove(&c->link);
+    c->is_disconnected = true;
+    if (c->n_calls == 0)
+        free(c);
+}
+
+void etcd_model_cut(struct etcd *e, bool is_cut, bool is_back_cut)
+{
+    struct etcd_client *c = client_of(e);
+    c->is_cut = is_cut;
+    c->is_back_cut = is_back_cut;
+    if (is_cut || is_back_cut)
+        model_watch_troubled(c);
+}
+
+void model_break_calls(struct etcd_client *client)
+{
+    for (struct list *at = client->calls.next; at != &client->calls; at = at->next) {
+        struct call *c = CONTAINER_OF(at, struct call, link);
+        vtimer_disarm(&c->answer);
+        vtimer_arm(&c->deadline, model_travel_us(client->model));
+    }
+    model_watch_reset(client);
+}

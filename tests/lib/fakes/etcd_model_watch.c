@@ -1,0 +1,224 @@
+/* Watches of the model. Each has a place in etcd's history and takes a few revisions at a time from there to its
+ * client, in order: it lags, catches up, and never tells less than all of one revision at once. What real ones have
+ * done, too, is a fault that can be switched on: they go back and repeat themselves, or leave a revision out.
+ *
+ * A watch without its link or without a leader is silent at first. The client notices after some seconds, as the real
+ * one does by its pings and etcd's "no leader"; if all is well again before, the watch goes on and nothing is lost. */
+#include "tests/lib/fakes/etcd_model_private.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/must.h"
+
+#define NOTICED_US 1000000 /* after that, and up to five times as long, a client finds a connection dead */
+
+struct etcd_watcher {
+    struct etcd_client *client;
+    struct list link;
+    struct etcd_watch_handler handler;
+    struct arena arena; /* of the range */
+    const char *key, *end;
+    size_t key_len, end_len;
+    int64_t next; /* the revision that is told next */
+    size_t at;    /* where it begins in the log, or before */
+    struct vtimer deliver, noticed;
+    int code; /* of `ended`, when `noticed` fires; 0: if there is still trouble */
+    bool is_telling, is_cancelled;
+};
+
+static void release(struct etcd_watcher *w)
+{
+    vtimer_disarm(&w->deliver);
+    vtimer_disarm(&w->noticed);
+    list_remove(&w->link);
+    arena_free(&w->arena);
+    free(w);
+}
+
+static bool is_troubled(const struct etcd_watcher *w)
+{
+    return w->client->is_cut || w->client->is_back_cut || !model_has_leader(w->client->model);
+}
+
+static void end(struct etcd_watcher *w, int code, const char *why)
+{
+    struct etcd_watch_handler h = w->handler;
+    release(w);
+    h.ended(h.arg, code, why);
+}
+
+static void on_noticed(struct vtimer *t)
+{
+    struct etcd_watcher *w = CONTAINER_OF(t, struct etcd_watcher, noticed);
+    if (w->code != 0 || is_troubled(w))
+        end(w, ERR_UNAVAILABLE, "the watch is silent");
+}
+
+static bool is_watched(const struct etcd_watcher *w, const struct etcd_kv *kv)
+{
+    size_t len = kv->key_len < w->key_len ? kv->key_len : w->key_len;
+    int order = memcmp(kv->key, w->key, len);
+    if (w->end == NULL)
+        return order == 0 && kv->key_len == w->key_len;
+    if (order < 0 || (order == 0 && kv->key_len < w->key_len))
+        return false;
+    len = kv->key_len < w->end_len ? kv->key_len : w->end_len;
+    order = memcmp(kv->key, w->end, len);
+    return order < 0 || (order == 0 && kv->key_len < w->end_len);
+}
+
+/* What these revisions have for this watch, in one call; false: nothing. The header of a watch that catches up names
+ * etcd's newest revision, not that of the events. */
+static bool tell(struct etcd_watcher *w, const struct etcd_change *changes, size_t n_changes)
+{
+    struct etcd_model *m = w->client->model;
+    struct arena a = {0};
+    struct etcd_event *events = arena_new(&a, n_changes * sizeof(*events));
+    size_t n = 0;
+    for (size_t i = 0; i < n_changes; i++)
+        if (is_watched(w, &changes[i].kv))
+            events[n++] = (struct etcd_event){changes[i].is_delete, etcd_kv_copy(&a, &changes[i].kv)};
+    if (n > 0 && !rng_chance(&m->rng, m->faults.skip_permille)) {
+        bool is_behind = rng_chance(&m->rng, 500);
+        const struct etcd_header header = {
+            .cluster = m->store.cluster,
+            .member = 1,
+            .revision = is_behind ? m->store.revision : events[n - 1].kv.mod_revision,
+        };
+        w->is_telling = true;
+        w->handler.events(w->handler.arg, &header, events, n);
+        w->is_telling = false;
+    }
+    arena_free(&a);
+    return n > 0;
+}
+
+/* The next revision that has something, now and then with some that follow it. False: there is none. */
+static bool tell_next(struct etcd_watcher *w)
+{
+    struct etcd_model *m = w->client->model;
+    const struct etcd_store *s = &m->store;
+    while (w->at < s->n) {
+        if (s->log[w->at].kv.mod_revision < w->next) {
+            w->at++;
+            continue;
+        }
+        size_t from = w->at;
+        for (uint32_t more = rng_chance(&m->rng, 200) ? 5 : 1; more > 0 && w->at < s->n; more--) {
+            w->next = s->log[w->at].kv.mod_revision + 1;
+            while (w->at < s->n && s->log[w->at].kv.mod_revision < w->next)
+                w->at++;
+        }
+        if (tell(w, &s->log[from], w->at - from))
+            return true;
+    }
+    w->next = w->next > s->revision ? w->next : s->revision + 1;
+    return false;
+}
+
+static void go_back(struct etcd_watcher *w, int64_t first)
+{
+    struct etcd_model *m = w->client->model;
+    int64_t back = w->next - 1 - (int64_t)rng_below(&m->rng, 4);
+    if (!rng_chance(&m->rng, m->faults.repeat_permille) || back < first || back <= m->store.compacted)
+        return;
+    w->next = back;
+    w->at = 0;
+}
+
+static void on_deliver(struct vtimer *t)
+{
+    struct etcd_watcher *w = CONTAINER_OF(t, struct etcd_watcher, deliver);
+    struct etcd_model *m = w->client->model;
+    if (w->client->is_cut || w->client->is_back_cut) {
+        vtimer_arm(&w->deliver, 10000 + rng_below(&m->rng, 200000));
+        return;
+    }
+    if (w->next < m->store.compacted) {
+        end(w, ERR_NOTFOUND, "required revision has been compacted");
+        return;
+    }
+    int64_t first = w->next;
+    for (uint32_t n = 1 + rng_below(&m->rng, 8); n > 0 && !w->is_cancelled; n--)
+        if (!tell_next(w))
+            break;
+    if (w->is_cancelled) {
+        release(w);
+        return;
+    }
+    go_back(w, first);
+    if (w->next <= m->store.revision)
+        vtimer_arm(&w->deliver, model_travel_us(m));
+}
+
+struct etcd_watcher *model_watch(struct etcd *e, const struct etcd_watch *watch, const struct etcd_watch_handler *h)
+{
+    struct etcd_client *c = client_of(e);
+    struct etcd_model *m = c->model;
+    struct etcd_watcher *w = calloc(1, sizeof(*w));
+    must(w != NULL);
+    w->client = c;
+    w->handler = *h;
+    w->key_len = watch->key_len;
+    w->key = arena_copy(&w->arena, watch->key, watch->key_len);
+    w->end_len = watch->end_len;
+    w->end = watch->end != NULL ? arena_copy(&w->arena, watch->end, watch->end_len) : NULL;
+    w->next = watch->from > 0 ? watch->from : m->store.revision + 1;
+    vtimer_init(&w->deliver, m->time, c->host, on_deliver);
+    vtimer_init(&w->noticed, m->time, c->host, on_noticed);
+    list_push(&c->watchers, &w->link);
+    vtimer_arm(&w->deliver, 2 * model_travel_us(m));
+    if (is_troubled(w))
+        model_watch_troubled(c);
+    return w;
+}
+
+void model_cancel(struct etcd_watcher *w)
+{
+    if (w->is_telling)
+        w->is_cancelled = true;
+    else
+        release(w);
+}
+
+static void each_watcher(struct etcd_client *c, void (*what)(struct etcd_watcher *w))
+{
+    for (struct list *at = c->watchers.next; at != &c->watchers; at = at->next)
+        what(CONTAINER_OF(at, struct etcd_watcher, link));
+}
+
+static void look(struct etcd_watcher *w)
+{
+    if (w->code == 0 && !vtimer_is_armed(&w->deliver) && !w->is_telling)
+        vtimer_arm(&w->deliver, model_travel_us(w->client->model));
+}
+
+void model_watch_committed(struct etcd_model *m)
+{
+    for (struct list *at = m->clients.next; at != &m->clients; at = at->next)
+        each_watcher(CONTAINER_OF(at, struct etcd_client, link), look);
+}
+
+static void wait_for_trouble(struct etcd_watcher *w)
+{
+    if (!vtimer_is_armed(&w->noticed))
+        vtimer_arm(&w->noticed, NOTICED_US + rng_below(&w->client->model->rng, 4 * NOTICED_US));
+}
+
+void model_watch_troubled(struct etcd_client *c)
+{
+    each_watcher(c, wait_for_trouble);
+}
+
+static void break_off(struct etcd_watcher *w)
+{
+    w->code = ERR_UNAVAILABLE;
+    vtimer_disarm(&w->deliver);
+    vtimer_arm(&w->noticed, model_travel_us(w->client->model));
+}
+
+void model_watch_reset(struct etcd_client *c)
+{
+    each_watcher(c, break_off);
+}

@@ -1,0 +1,338 @@
+/* A node is put together as the program's server is, with the etcd model and messages in place of sockets; see node.h.
+ */
+#include "tests/sim/node.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "answer/db/db.h"
+#include "base/must.h"
+
+#define BOOT_MS    UINT64_C(5000000)
+#define WALL_US    UINT64_C(1700000000000000)
+#define TURN_US    1000    /* a turn takes up to so long */
+#define RESTART_US 1000000 /* a supervisor starts again what has ended by itself */
+#define SLEEP_US   900000
+#define HISTORY    100
+#define PROBES_MAX 100
+
+uint64_t node_boot_ms(const struct node *n)
+{
+    int64_t us = (int64_t)n->all->time->now_us;
+    return BOOT_MS * (n->index + 1) + (uint64_t)(us + us / 1000000 * n->drift_ppm) / 1000;
+}
+
+/* ── hooks of the core ── */
+
+static void on_reply(void *arg, const struct effect *reply)
+{
+    struct node *n = arg;
+    if (!node_peers_reply(n, reply))
+        n->all->hooks.reply(n->all->hooks.arg, n, reply);
+}
+
+static void on_probe(void *arg, const struct probe_job *job)
+{
+    struct node *n = arg;
+    core_probe_done(n->core, job->probe, CHECK_NONE, "", &n->time); /* only ttl checks are told of here */
+}
+
+static void on_changed(void *arg)
+{
+    (void)arg;
+}
+
+static void on_change(void *arg, const struct effect *change)
+{
+    struct node *n = arg;
+    n->all->hooks.change(n->all->hooks.arg, n, change);
+}
+
+static bool is_outrun(void *arg)
+{
+    const struct node *n = arg;
+    return cluster_is_outrun(n->cluster, node_boot_ms(n));
+}
+
+static void on_log(void *arg, int level, const char *event, const char *what, const char *why)
+{
+    struct node *n = arg;
+    (void)level;
+    n->all->hooks.log(n->all->hooks.arg, n, event, what, why);
+}
+
+/* ── turns ── */
+
+/* Another turn, soon; also if this is called within one. */
+static void on_news(void *arg)
+{
+    struct node *n = arg;
+    n->is_awoken = true;
+    if (!n->is_turning)
+        vtimer_arm(&n->wake, 0);
+}
+
+static void read_clocks(struct node *n)
+{
+    n->time.mono_ms = node_boot_ms(n);
+    n->time.now_ms = lease_clock_advance(&n->clock, n->time.mono_ms);
+    n->time.wall_us = WALL_US + n->all->time->now_us;
+}
+
+static void begin_turn(struct vhost *h)
+{
+    struct node *n = CONTAINER_OF(h, struct node, host);
+    if (n->is_turning || !n->is_up)
+        return;
+    n->is_turning = true;
+    n->is_awoken = false;
+    n->n_turns++;
+    read_clocks(n);
+    cluster_begin(n->cluster, n->time.mono_ms, n->time.wall_us);
+    if (cluster_is_superseded(n->cluster))
+        vtimer_arm(&n->last, 0); /* it ends, as the program does */
+    core_begin(n->core, &n->time);
+    vtimer_arm(&n->end, rng_below(&n->all->rng, TURN_US));
+    if (n->is_to_stop)
+        vhost_stop(h);
+    n->is_to_stop = false;
+}
+
+static void on_wake(struct vtimer *t)
+{
+    (void)t; /* the turn has begun, and that was all */
+}
+
+static uint64_t until(uint64_t next_ms, uint64_t now_ms)
+{
+    return next_ms > now_ms ? next_ms - now_ms : 0;
+}
+
+static void end_turn(struct vtimer *t)
+{
+    struct node *n = CONTAINER_OF(t, struct node, end);
+    core_turn(n->core, &n->time);
+    n->is_turning = false;
+    uint64_t in_ms = until(core_next_ms(n->core), n->time.now_ms),
+             cluster_in_ms = until(cluster_next_ms(n->cluster), n->time.mono_ms);
+    in_ms = n->is_awoken ? 0 : cluster_in_ms < in_ms ? cluster_in_ms : in_ms;
+    vtimer_arm(&n->wake, in_ms < SLEEP_US / 1000 ? in_ms * 1000 + 10 : SLEEP_US);
+}
+
+void node_ask(struct node *n, const struct event *ev)
+{
+    must(n->is_up && n->is_turning);
+    n->all->hooks.asked(n->all->hooks.arg, n, ev);
+    core_event(n->core, ev, &n->time);
+}
+
+/* ── lives ── */
+
+static void configure(struct publisher *p, uint64_t now_ms)
+{
+    struct publish_domain domain = {0};
+    int rc = dns_name_parse("service.local", &domain.apex, NULL);
+    must(rc == 0);
+    dns_name_fold_exact(&domain.apex);
+    const struct publish_options o = {.domains = &domain,
+                                      .n_domains = 1,
+                                      .negative_ttl_s = 5,
+                                      .ttl_min_s = 1,
+                                      .ttl_s = 5,
+                                      .limits = {.version = "", .server_id = ""}};
+    rc = publish_configure(p, &o, now_ms);
+    must(rc == 0);
+}
+
+static void make_core(struct node *n)
+{
+    static const struct service_policy policy = {.ttl_s = 5, .max_answers = 8};
+    const struct core_hooks hooks = {.arg = n,
+                                     .reply = on_reply,
+                                     .probe = on_probe,
+                                     .changed = on_changed,
+                                     .change = on_change,
+                                     .is_outrun = is_outrun};
+    uint64_t seed = rng_u64(&n->all->rng), now_ms = n->clock.now_ms;
+    int rc = registry_new(&n->all->registry, &policy, 0, seed, now_ms, &n->registry);
+    must(rc == 0);
+    rc = answers_new(1, seed, &n->answers);
+    must(rc == 0);
+    rc = publisher_new(n->answers, n->registry, &n->publisher);
+    must(rc == 0);
+    configure(n->publisher, now_ms);
+    rc = health_new(PROBES_MAX, seed, now_ms, &n->health);
+    must(rc == 0);
+    rc = changes_new(HISTORY, 0, &n->changes);
+    must(rc == 0);
+    node_store_init(n);
+    const struct core_parts parts = {
+        .registry = n->registry,
+        .publisher = n->publisher,
+        .health = n->health,
+        .changes = n->changes,
+        .store_vtable = n->store.vtable,
+        .store = (struct store *)(void *)&n->store,
+    };
+    rc = core_new(&parts, &hooks, &n->core);
+    must(rc == 0);
+}
+
+void node_start(struct node *n)
+{
+    struct cluster_options o = n->all->options;
+    must(!n->is_up);
+    n->is_up = true;
+    n->is_leaving = false;
+    n->copied_us = 0;
+    n->life = ++n->all->n_processes;
+    n->etcd = etcd_model_connect(n->all->etcd, &n->host);
+    n->peers = (struct node_peers){{&node_peers_vtable}, n};
+    lease_clock_init(&n->clock, node_boot_ms(n));
+    o.node = n->name;
+    o.address = n->address;
+    o.seed = rng_u64(&n->all->rng);
+    const struct cluster_parts parts = {.etcd = n->etcd,
+                                        .peers = &n->peers.peers,
+                                        .wake = on_news,
+                                        .wake_arg = n,
+                                        .log = n->all->hooks.log != NULL ? on_log : NULL,
+                                        .log_arg = n};
+    int rc = cluster_new(&o, &parts, &n->cluster, NULL);
+    must(rc == 0);
+    make_core(n);
+    vtimer_arm(&n->wake, 0);
+}
+
+/* Of several processes of one name the one that runs comes first. */
+static void put_first(struct node **first)
+{
+    struct node **at = first;
+    while (*at != NULL && !(*at)->is_up)
+        at = &(*at)->before;
+    struct node *n = *at;
+    if (n == NULL || n == *first)
+        return;
+    *at = n->before;
+    n->before = *first;
+    *first = n;
+}
+
+void node_kill(struct node *n)
+{
+    must(n->is_up);
+    n->is_up = n->is_turning = n->is_to_stop = false;
+    vtimer_disarm(&n->wake);
+    vtimer_disarm(&n->end);
+    vtimer_disarm(&n->last);
+    etcd_model_end(n->etcd);
+    node_peers_end(n);
+    vhost_go_on(&n->host);
+    core_free(n->core);
+    changes_free(n->changes);
+    health_free(n->health);
+    publisher_free(n->publisher);
+    answers_free(n->answers);
+    registry_free(n->registry);
+    cluster_free(n->cluster);
+    etcd_model_disconnect(n->etcd);
+    vtimer_disarm(&n->wake); /* news that came while it ended */
+    put_first(&n->all->node[n->index]);
+}
+
+void node_stop(struct node *n)
+{
+    n->is_to_stop = rng_chance(&n->all->rng, 500);
+    if (!n->is_to_stop)
+        vhost_stop(&n->host);
+}
+
+/* If it was stopped in a turn, that may go on with what has come since, by a clock that was read before. */
+void node_go_on(struct node *n)
+{
+    n->is_to_stop = false;
+    vhost_go_on(&n->host);
+    if (n->is_turning && rng_chance(&n->all->rng, 500))
+        vtimer_arm(&n->end, 0);
+}
+
+static void on_left(void *arg)
+{
+    struct node *n = arg;
+    vtimer_arm(&n->last, 0);
+}
+
+static void on_last(struct vtimer *t)
+{
+    struct node *n = CONTAINER_OF(t, struct node, last);
+    bool is_leaving = n->is_leaving;
+    node_kill(n);
+    if (!is_leaving)
+        vtimer_arm(&n->again, RESTART_US);
+}
+
+static void on_again(struct vtimer *t)
+{
+    struct node *n = CONTAINER_OF(t, struct node, again);
+    if (!n->all->node[n->index]->is_up)
+        node_start(n->all->node[n->index]);
+}
+
+void node_leave(struct node *n)
+{
+    n->is_leaving = true;
+    cluster_leave(n->cluster, on_left, n);
+}
+
+static struct node *make(struct nodes *all, unsigned i)
+{
+    struct node *n = calloc(1, sizeof(*n));
+    must(n != NULL);
+    n->all = all;
+    n->index = i;
+    snprintf(n->name, sizeof(n->name), "%c", 'a' + (int)i);
+    snprintf(n->address, sizeof(n->address), "10.9.0.%u:5380", i + 1);
+    vhost_init(&n->host);
+    n->host.awake = begin_turn;
+    vtimer_init(&n->wake, all->time, &n->host, on_wake);
+    vtimer_init(&n->end, all->time, &n->host, end_turn);
+    vtimer_init(&n->last, all->time, NULL, on_last);
+    vtimer_init(&n->again, all->time, NULL, on_again);
+    n->before = all->node[i];
+    all->node[i] = n;
+    return n;
+}
+
+struct node *node_replace(struct node *former)
+{
+    const struct node *n = former->all->node[former->index]; /* it may not be the last one */
+    struct node *own = make(former->all, former->index);
+    own->drift_ppm = n->drift_ppm;
+    node_start(own);
+    return own;
+}
+
+void nodes_init(struct nodes *all, unsigned n, uint64_t seed)
+{
+    must(n <= NODES_MAX);
+    all->n = n;
+    all->rng.state = seed;
+    list_init(&all->questions);
+    for (unsigned i = 0; i < n; i++)
+        (void)make(all, i);
+}
+
+void nodes_fini(struct nodes *all)
+{
+    for (unsigned i = 0; i < all->n; i++)
+        while (all->node[i]->is_up)
+            node_kill(all->node[i]);
+    node_peers_fini(all);
+    for (unsigned i = 0; i < all->n; i++)
+        for (struct node *n = all->node[i], *before; n != NULL; n = before) {
+            before = n->before;
+            vtimer_disarm(&n->again);
+            free(n);
+        }
+}

@@ -1,0 +1,10 @@
+unit_tests += \
+	tests/unit/base/test_buf \
+	tests/unit/base/test_map \
+	tests/unit/base/test_nearest \
+	tests/unit/base/test_rcu \
+	tests/unit/base/test_text \
+	tests/unit/base/test_wheel
+
+tests_unit_base_test_rcu_SOURCES = tests/unit/base/test_rcu.c $(heap) $(scene)
+tests_unit_base_test_rcu_LDFLAGS = $(WRAP_HEAP)

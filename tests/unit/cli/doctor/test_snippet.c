@@ -1,0 +1,73 @@
+/* The files of contrib/resolver with another domain and another address in them. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+#include <string.h>
+
+#include <cmocka.h>
+
+#include "cli/doctor/snippet.h"
+
+static char filled[4096];
+
+static const char *fill(const char *text, const char *address, const char *port)
+{
+    const struct snippet_values v = {.domain = "svc.internal", .address = address, .port = port, .config = "/opt/conf"};
+    struct buf out;
+    buf_init(&out, 0);
+    snippet_fill(text, &v, &out);
+    strcpy(filled, buf_cstr(&out));
+    buf_fini(&out);
+    return filled;
+}
+
+static void the_port_is_written_as_each_program_wants_it(void **state)
+{
+    static const char text[] =
+        "~service.local 127.0.0.1 127.0.0.1:53 127.0.0.1@5300 127.0.0.1#5300 127.0.0.1 port 5300;";
+    assert_string_equal(fill(text, "10.0.0.53", "54"),
+                        "~svc.internal 10.0.0.53 10.0.0.53:54 10.0.0.53@54 10.0.0.53#54 10.0.0.53 port 54;");
+    assert_string_equal(fill(text, "fd00::53", "53"),
+                        "~svc.internal fd00::53 [fd00::53]:53 fd00::53@53 fd00::53#53 fd00::53 port 53;");
+}
+
+/* None keeps the values of the sample, and each says where it goes. */
+static void every_file_can_be_filled(void **state)
+{
+    struct buf names, text;
+    char *rest = NULL;
+    size_t n = 0;
+    buf_init(&names, 0);
+    snippet_names(&names);
+    (void)buf_cstr(&names);
+    for (char *name = strtok_r((char *)names.data, ", ", &rest); name != NULL;
+         name = strtok_r(NULL, ", ", &rest), n++) {
+        struct snippet s;
+        buf_init(&text, 0);
+        assert_true(snippet_find(name, &text));
+        fill(buf_cstr(&text), "10.0.0.53", "54");
+        assert_null(strstr(filled, "service.local"));
+        assert_null(strstr(filled, "127.0.0.1"));
+        assert_null(strstr(filled, "rollcalld.conf"));
+        snippet_split(filled, &s);
+        assert_int_equal(s.file[0], '/');
+        assert_null(strstr(s.lines, "With: "));
+        assert_null(strstr(s.lines, "Then: "));
+        buf_fini(&text);
+    }
+    assert_int_equal(n, 8);
+    buf_fini(&names);
+    buf_init(&text, 0);
+    assert_false(snippet_find("", &text));
+    assert_false(snippet_find("bin", &text));
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(the_port_is_written_as_each_program_wants_it),
+        cmocka_unit_test(every_file_can_be_filled),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

@@ -1,0 +1,121 @@
+/* What LIST says of an instance, as a description; and what a server that is none of ours could say. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include <cmocka.h>
+#include <string.h>
+
+#include "cli/export/catalog.h"
+
+struct text {
+    const char *at;
+};
+
+static int text_read(void *arg, void *to, size_t cap, struct err *e)
+{
+    struct text *t = arg;
+    size_t n = strlen(t->at);
+    n = n < cap ? n : cap;
+    memcpy(to, t->at, n);
+    t->at += n;
+    return (int)n;
+}
+
+static int parse(const char *resp, struct catalog_instance *out, struct err *e)
+{
+    struct text text = {resp};
+    struct reply_source s;
+    struct reply r;
+    reply_source_init(&s, text_read, &text);
+    assert_int_equal(reply_read(&s, &r, NULL), 0);
+    int rc = catalog_parse(&r, false, out, e);
+    reply_fini(&r);
+    return rc;
+}
+
+#define HEAD "+id\r\n+a\r\n+address\r\n+10.0.0.5\r\n+port\r\n:80\r\n+state\r\n+warning\r\n"
+
+static void the_least_that_an_instance_has(void **state)
+{
+    struct catalog_instance i;
+    assert_int_equal(parse("*8\r\n" HEAD, &i, NULL), 0);
+    assert_string_equal(i.desc->id, "a");
+    assert_int_equal(i.state, STATE_WARNING);
+    assert_int_equal(i.desc->weight, 1);
+    assert_int_equal(i.desc->lease_ms, 0);
+    description_unref(i.desc);
+}
+
+static void all_that_an_instance_may_have(void **state)
+{
+    struct catalog_instance i;
+    assert_int_equal(parse("*26\r\n" HEAD "+weight\r\n:7\r\n+priority\r\n:3\r\n+lease\r\n:2\r\n+lease_ms\r\n:1500\r\n"
+                           "+tags\r\n*2\r\n+x\r\n+y\r\n+meta\r\n*2\r\n+k\r\n+v\r\n"
+                           "+ports\r\n*2\r\n*3\r\n+m\r\n:9\r\n+udp\r\n*3\r\n+n\r\n:10\r\n+tcp\r\n"
+                           "+region\r\n+eu\r\n+region_addresses\r\n*2\r\n+office\r\n+203.0.113.7\r\n",
+                           &i, NULL),
+                     0);
+    const struct description *d = i.desc;
+    assert_true(d->weight == 7 && d->priority == 3 && d->lease_ms == 1500 && d->n_tags == 2 && d->n_meta == 1);
+    assert_string_equal(d->more->tags[1], "y");
+    assert_string_equal(d->more->meta[0].value, "v");
+    assert_int_equal(d->n_ports, 2);
+    assert_string_equal(description_regions(d)->name, "eu");
+    assert_int_equal(description_regions(d)->n_addresses, 1);
+    assert_string_equal(description_regions(d)->addresses[0].region, "office");
+    assert_true(d->more->ports[0].is_udp && d->more->ports[0].number == 9 && !d->more->ports[1].is_udp);
+    description_unref(i.desc);
+}
+
+/* Whoever imports it elsewhere would else make it the instance's own. */
+static void a_check_of_the_service_is_not_the_instances(void **state)
+{
+    struct catalog_instance i;
+    assert_int_equal(
+        parse("*10\r\n" HEAD "+checks\r\n*1\r\n*4\r\n+check\r\n+ttl 15s\r\n+from\r\n+service\r\n", &i, NULL), 0);
+    assert_int_equal(i.desc->n_checks, 0);
+    description_unref(i.desc);
+    assert_int_equal(
+        parse("*10\r\n" HEAD "+checks\r\n*1\r\n*4\r\n+check\r\n+ttl 15s\r\n+from\r\n+instance\r\n", &i, NULL), 0);
+    assert_int_equal(i.desc->n_checks, 1);
+    description_unref(i.desc);
+}
+
+static void a_lease_without_fractions_is_enough(void **state)
+{
+    struct catalog_instance i;
+    assert_int_equal(parse("*10\r\n" HEAD "+lease\r\n:2\r\n", &i, NULL), 0);
+    assert_int_equal(i.desc->lease_ms, 2000);
+    description_unref(i.desc);
+}
+
+static void assert_refused(const char *resp, const char *why)
+{
+    struct catalog_instance i;
+    struct err e = {.code = 0};
+    assert_int_equal(parse(resp, &i, &e), ERR_FORMAT);
+    if (strstr(e.text, why) == NULL)
+        fail_msg("\"%s\" lacks \"%s\"", e.text, why);
+}
+
+static void nothing_that_could_break_out_of_a_file_is_taken(void **state)
+{
+    assert_refused("*0\r\n", "address");
+    assert_refused("*6\r\n+id\r\n$9\r\na;\nb {};x\r\n+address\r\n+10.0.0.5\r\n+port\r\n:80\r\n", "id");
+    assert_refused("*6\r\n+id\r\n+a\r\n+address\r\n+10.0.0.5; x\r\n+port\r\n:80\r\n", "address");
+    assert_refused("*6\r\n+id\r\n+a\r\n+address\r\n+10.0.0.5\r\n+port\r\n:80000\r\n", "port");
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(the_least_that_an_instance_has),
+        cmocka_unit_test(all_that_an_instance_may_have),
+        cmocka_unit_test(a_check_of_the_service_is_not_the_instances),
+        cmocka_unit_test(a_lease_without_fractions_is_enough),
+        cmocka_unit_test(nothing_that_could_break_out_of_a_file_is_taken),
+    };
+    return cmocka_run_group_tests_name("cli catalog", tests, NULL, NULL);
+}

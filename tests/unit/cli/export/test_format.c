@@ -1,0 +1,444 @@
+/* The formats of export, byte for byte: weights, priorities, IPv6, and text that would like to break out. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include <cmocka.h>
+#include <string.h>
+
+#include "cli/export/format.h"
+
+#define INSTANCES_MAX 8
+
+static const struct description_limits limits = {8, 8, 8, 8, 4096};
+
+struct bed {
+    struct format_options options;
+    struct buf out, warnings;
+    struct format_run run;
+    const struct format *format;
+    char folded[SERVICE_NAME_MAX + 1];
+    struct catalog_instance instances[INSTANCES_MAX];
+    struct catalog_service service;
+};
+
+static void begin(struct bed *b, const struct format *format)
+{
+    memset(b, 0, sizeof(*b));
+    b->options = (struct format_options){.domain = "service.local", .ns = "localhost", .ttl_s = 5};
+    buf_init(&b->out, 0);
+    buf_init(&b->warnings, 0);
+    b->run = (struct format_run){.options = &b->options, .out = &b->out, .warnings = &b->warnings};
+    b->format = format;
+    if (format->begin != NULL)
+        format->begin(&b->run);
+}
+
+static void add(struct bed *b, enum instance_state state, const struct description_input *in)
+{
+    struct err e = {.code = 0};
+    struct catalog_instance *i = &b->instances[b->service.n++];
+    i->state = state;
+    i->is_served = instance_state_is_served(state);
+    if (description_new(in, &limits, &i->desc, &e) != 0)
+        fail_msg("%s", e.text);
+}
+
+/* What was added, as a service of this name. */
+static void service(struct bed *b, const char *name)
+{
+    b->service.name = name;
+    b->service.folded = label_fold(name, b->folded);
+    b->service.instances = b->instances;
+    b->format->service(&b->run, &b->service);
+    while (b->service.n > 0)
+        description_unref(b->instances[--b->service.n].desc);
+}
+
+static void finish(struct bed *b, const char *wanted, const char *warnings)
+{
+    if (b->format->end != NULL)
+        b->format->end(&b->run);
+    assert_false(b->out.failed);
+    assert_string_equal(buf_cstr(&b->out), wanted);
+    assert_string_equal(buf_cstr(&b->warnings), warnings);
+    buf_fini(&b->out);
+    buf_fini(&b->warnings);
+}
+
+/* ── instances ── */
+
+static const struct description_input plain = {.id = "a", .address = "10.0.0.5", .port = "80"};
+static const struct description_input dual = {
+    .id = "b", .address = "10.0.0.6,2001:db8::6", .port = "81", .weight = "3", .priority = "2"};
+static const struct description_input v6 = {.id = "c", .address = "2001:db8::7", .port = "82"};
+
+#define NASTY "\"};\n$(x) \\ {{"
+
+static const char *const nasty_tags[] = {"v_2", "}\" ; {"};
+static const struct meta nasty_meta[] = {{"a b\"", NASTY}, {"a.b_", "\xff"}};
+static const struct port_input nasty_ports[] = {{"dns", "53/udp"}, {"dns", "54"}, {"m", "9"}};
+static const char *const nasty_checks[] = {"http://:8080/\"}; interval=5s"};
+static const struct description_input nasty = {.id = "N-1",
+                                               .address = "10.0.0.8",
+                                               .port = "83",
+                                               .weight = "65535",
+                                               .lease_ms = 1500,
+                                               .tags = nasty_tags,
+                                               .n_tags = 2,
+                                               .meta = nasty_meta,
+                                               .n_meta = 2,
+                                               .ports = nasty_ports,
+                                               .n_ports = 3,
+                                               .checks = nasty_checks,
+                                               .n_checks = 1};
+
+/* ── services ── */
+
+static void a_service_file_has_all_that_was_said(void **state)
+{
+    struct bed b;
+    begin(&b, &format_services);
+    add(&b, STATE_CRITICAL, &plain);
+    add(&b, STATE_DRAINING, &dual);
+    service(&b, "web");
+    add(&b, STATE_PASSING, &nasty);
+    service(&b, "My_App");
+    finish(&b,
+           "{\"services\": [\n"
+           "  {\"name\": \"web\", \"id\": \"a\", \"address\": \"10.0.0.5\", \"port\": 80},\n"
+           "  {\"name\": \"web\", \"id\": \"b\", \"address\": \"10.0.0.6,2001:db8::6\", \"port\": 81, \"weight\": 3, "
+           "\"priority\": 2, \"draining\": true},\n"
+           "  {\"name\": \"My_App\", \"id\": \"N-1\", \"address\": \"10.0.0.8\", \"port\": 83, "
+           "\"tags\": [\"v_2\", \"}\\\" ; {\"], "
+           "\"meta\": {\"a b\\\"\": \"\\\"};\\n$(x) \\\\ {{\", \"a.b_\": \"\xef\xbf\xbd\"}, \"weight\": 65535, "
+           "\"ports\": [{\"name\": \"dns\", \"port\": \"53/udp\"}, {\"name\": \"dns\", \"port\": 54}, "
+           "{\"name\": \"m\", \"port\": 9}], \"lease\": \"1500ms\", "
+           "\"checks\": [\"http://:8080/\\\"}; interval=5s\"]}\n"
+           "]}\n",
+           "My_App N-1: the metadata value is not UTF-8, so the file has U+FFFD for some of its bytes\n");
+}
+
+static void ports_with_names_of_their_own_are_an_object(void **state)
+{
+    struct bed b;
+    static const struct description_input in = {
+        .id = "a", .address = "10.0.0.5", .port = "80", .ports = nasty_ports + 1, .n_ports = 2};
+    begin(&b, &format_services);
+    add(&b, STATE_PASSING, &in);
+    service(&b, "web");
+    finish(&b,
+           "{\"services\": [\n"
+           "  {\"name\": \"web\", \"id\": \"a\", \"address\": \"10.0.0.5\", \"port\": 80, "
+           "\"ports\": {\"dns\": 54, \"m\": 9}}\n"
+           "]}\n",
+           "");
+}
+
+static void regions_are_written(void **state)
+{
+    struct bed b;
+    static const struct region_input addresses[] = {{"office", "203.0.113.7,2001:db8::7"}, {"us", "203.0.113.8"}};
+    static const struct description_input in = {.id = "a",
+                                                .address = "10.0.0.5",
+                                                .port = "80",
+                                                .region = "eu-1",
+                                                .region_addresses = addresses,
+                                                .n_region_addresses = 2};
+    begin(&b, &format_services);
+    add(&b, STATE_PASSING, &in);
+    service(&b, "web");
+    finish(&b,
+           "{\"services\": [\n"
+           "  {\"name\": \"web\", \"id\": \"a\", \"address\": \"10.0.0.5\", \"port\": 80, \"region\": \"eu-1\", "
+           "\"region_addresses\": {\"office\": \"203.0.113.7,2001:db8::7\", \"us\": \"203.0.113.8\"}}\n"
+           "]}\n",
+           "");
+    begin(&b, &format_prometheus);
+    add(&b, STATE_PASSING, &in);
+    service(&b, "web");
+    finish(&b,
+           "[\n"
+           "  {\"targets\": [\"10.0.0.5:80\"], \"labels\": {\"service\": \"web\", \"__meta_rollcall_id\": \"a\", "
+           "\"__meta_rollcall_region\": \"eu-1\"}}\n"
+           "]\n",
+           "");
+}
+
+static void an_empty_registry_is_a_good_file(void **state)
+{
+    struct bed b;
+    begin(&b, &format_services);
+    finish(&b, "{\"services\": []}\n", "");
+    begin(&b, &format_prometheus);
+    service(&b, "web");
+    finish(&b, "[]\n", "");
+}
+
+/* ── hosts ── */
+
+static void hosts_has_each_address_with_its_names(void **state)
+{
+    struct bed b;
+    begin(&b, &format_hosts);
+    add(&b, STATE_PASSING, &dual);
+    add(&b, STATE_PASSING, &nasty);
+    service(&b, "My_App");
+    finish(&b,
+           "# written by rollcall export; what is changed here is lost\n"
+           "10.0.0.6\tb.my-app.service.local my-app.service.local my_app.service.local\n"
+           "2001:db8::6\tb.my-app.service.local my-app.service.local my_app.service.local\n"
+           "10.0.0.8\tn-1.my-app.service.local my-app.service.local my_app.service.local\n",
+           "");
+}
+
+/* ── zone ── */
+
+#define ZONE_HEAD                                                                                                      \
+    "; written by rollcall export; what is changed here is lost\n"                                                     \
+    "$ORIGIN service.local.\n"                                                                                         \
+    "$TTL 5\n"                                                                                                         \
+    "@\tIN\tSOA\tlocalhost. hostmaster (\n"                                                                            \
+    "\t           ; serial\n"                                                                                          \
+    "\t60 10 86400 5 )\n"                                                                                              \
+    "@\tIN\tNS\tlocalhost.\n"
+
+static void a_zone_has_the_names_of_dns(void **state)
+{
+    struct bed b;
+    static const char *const tags[] = {"blue", "c"}; /* `c` is also an id */
+    static const struct description_input tagged = {
+        .id = "a", .address = "10.0.0.5", .port = "80", .tags = tags, .n_tags = 2, .ports = nasty_ports, .n_ports = 1};
+    static const struct description_input twin = {.id = "b", .address = "10.0.0.5", .port = "81", .weight = "7"};
+    begin(&b, &format_zone);
+    assert_true(b.run.has_stamp);
+    assert_memory_equal(buf_cstr(&b.out) + b.run.stamp_at, "           ; serial", 19);
+    add(&b, STATE_PASSING, &tagged);
+    add(&b, STATE_PASSING, &twin);
+    add(&b, STATE_WARNING, &v6);
+    service(&b, "web");
+    finish(&b,
+           ZONE_HEAD "web\tIN\tA\t10.0.0.5\n"
+                     "web\tIN\tAAAA\t2001:db8::7\n"
+                     "web\tIN\tSRV\t0 1 80 a.web\n"
+                     "web\tIN\tSRV\t0 7 81 b.web\n"
+                     "web\tIN\tSRV\t0 1 82 c.web\n"
+                     "_web._tcp\tIN\tSRV\t0 1 80 a.web\n"
+                     "_web._tcp\tIN\tSRV\t0 7 81 b.web\n"
+                     "_web._tcp\tIN\tSRV\t0 1 82 c.web\n"
+                     "_web._udp\tIN\tSRV\t0 1 80 a.web\n"
+                     "_web._udp\tIN\tSRV\t0 7 81 b.web\n"
+                     "_web._udp\tIN\tSRV\t0 1 82 c.web\n"
+                     "blue.web\tIN\tA\t10.0.0.5\n"
+                     "blue.web\tIN\tSRV\t0 1 80 a.web\n"
+                     "_dns._udp.web\tIN\tSRV\t0 1 53 a.web\n"
+                     "a.web\tIN\tA\t10.0.0.5\n"
+                     "a.web\tIN\tSRV\t0 1 80 a.web\n"
+                     "a.web\tIN\tTXT\t\"\"\n"
+                     "b.web\tIN\tA\t10.0.0.5\n"
+                     "b.web\tIN\tSRV\t0 7 81 b.web\n"
+                     "b.web\tIN\tTXT\t\"\"\n"
+                     "c.web\tIN\tAAAA\t2001:db8::7\n"
+                     "c.web\tIN\tSRV\t0 1 82 c.web\n"
+                     "c.web\tIN\tTXT\t\"\"\n",
+           "");
+}
+
+static void a_name_with_an_underscore_is_there_in_both_forms(void **state)
+{
+    struct bed b;
+    begin(&b, &format_zone);
+    add(&b, STATE_PASSING, &nasty);
+    service(&b, "My_App");
+    finish(&b,
+           ZONE_HEAD "my-app\tIN\tA\t10.0.0.8\n"
+                     "my-app\tIN\tSRV\t0 65535 83 n-1.my-app\n"
+                     "_my-app._tcp\tIN\tSRV\t0 65535 83 n-1.my-app\n"
+                     "_my-app._udp\tIN\tSRV\t0 65535 83 n-1.my-app\n"
+                     "my_app\tIN\tA\t10.0.0.8\n"
+                     "my_app\tIN\tSRV\t0 65535 83 n-1.my-app\n"
+                     "_my_app._tcp\tIN\tSRV\t0 65535 83 n-1.my-app\n"
+                     "_my_app._udp\tIN\tSRV\t0 65535 83 n-1.my-app\n"
+                     "v-2.my-app\tIN\tA\t10.0.0.8\n"
+                     "v-2.my-app\tIN\tSRV\t0 65535 83 n-1.my-app\n"
+                     "v_2.my_app\tIN\tA\t10.0.0.8\n"
+                     "v_2.my_app\tIN\tSRV\t0 65535 83 n-1.my-app\n"
+                     "_dns._tcp.my-app\tIN\tSRV\t0 65535 54 n-1.my-app\n"
+                     "_dns._tcp.my_app\tIN\tSRV\t0 65535 54 n-1.my-app\n"
+                     "_dns._udp.my-app\tIN\tSRV\t0 65535 53 n-1.my-app\n"
+                     "_dns._udp.my_app\tIN\tSRV\t0 65535 53 n-1.my-app\n"
+                     "_m._tcp.my-app\tIN\tSRV\t0 65535 9 n-1.my-app\n"
+                     "_m._tcp.my_app\tIN\tSRV\t0 65535 9 n-1.my-app\n"
+                     "n-1.my-app\tIN\tA\t10.0.0.8\n"
+                     "n-1.my-app\tIN\tSRV\t0 65535 83 n-1.my-app\n"
+                     "n-1.my-app\tIN\tTXT\t\"a b\\\"=\\\"};\\010$(x) \\\\ {{\"\t\"a.b_=\\255\"\n",
+           "names with a '_' have addresses in the zone: BIND takes it only with \"check-names primary ignore\"\n");
+}
+
+/* ── prometheus ── */
+
+static void targets_have_labels(void **state)
+{
+    struct bed b;
+    static const struct meta meta[] = {{"a-b", "1"}, {"a_b", "2"}};
+    static const struct description_input two_keys = {
+        .id = "k", .address = "10.0.0.9", .port = "84", .meta = meta, .n_meta = 2};
+    begin(&b, &format_prometheus);
+    add(&b, STATE_PASSING, &v6);
+    add(&b, STATE_CRITICAL, &two_keys);
+    add(&b, STATE_PASSING, &nasty);
+    service(&b, "My_App");
+    finish(&b,
+           "[\n"
+           "  {\"targets\": [\"[2001:db8::7]:82\"], \"labels\": {\"service\": \"My_App\", "
+           "\"__meta_rollcall_id\": \"c\"}},\n"
+           "  {\"targets\": [\"10.0.0.9:84\"], \"labels\": {\"service\": \"My_App\", \"__meta_rollcall_id\": \"k\", "
+           "\"__meta_rollcall_state\": \"critical\", \"__meta_rollcall_metadata_a_b\": \"1\"}},\n"
+           "  {\"targets\": [\"10.0.0.8:83\"], \"labels\": {\"service\": \"My_App\", \"__meta_rollcall_id\": \"N-1\", "
+           "\"__meta_rollcall_tags\": \",v_2,}\\\" ; {,\", "
+           "\"__meta_rollcall_metadata_a_b_\": \"\\\"};\\n$(x) \\\\ {{\"}}\n"
+           "]\n",
+           "My_App k: metadata \"a_b\" is left out, another key makes the same label\n"
+           "My_App N-1: metadata \"a.b_\" is left out, another key makes the same label\n");
+}
+
+static void a_named_port_takes_the_place_of_the_own(void **state)
+{
+    struct bed b;
+    begin(&b, &format_prometheus);
+    b.options.port = "DNS";
+    add(&b, STATE_PASSING, &nasty);
+    assert_int_equal(format_port(b.instances[0].desc, "m"), 9);
+    assert_int_equal(format_port(b.instances[0].desc, "none"), 0);
+    assert_int_equal(format_port(b.instances[0].desc, NULL), 83);
+    service(&b, "web");
+    assert_non_null(strstr(buf_cstr(&b.out), "[\"10.0.0.8:54\"]")); /* tcp before udp */
+    buf_fini(&b.out);
+    buf_fini(&b.warnings);
+}
+
+/* ── balancers ── */
+
+#define BALANCER_HEAD "# written by rollcall export; what is changed here is lost\n"
+
+static void haproxy_has_a_backend_for_each_service(void **state)
+{
+    struct bed b;
+    begin(&b, &format_haproxy);
+    add(&b, STATE_PASSING, &plain);
+    add(&b, STATE_WARNING, &dual);
+    add(&b, STATE_DRAINING, &v6);
+    service(&b, "web");
+    service(&b, "none");
+    finish(&b,
+           BALANCER_HEAD "\nbackend web\n"
+                         "    server a 10.0.0.5:80 weight 1 check\n"
+                         "    server b 10.0.0.6:81 weight 3 check backup\n"
+                         "    server c [2001:db8::7]:82 weight 1 check disabled\n"
+                         "\nbackend none\n",
+           "");
+}
+
+static void haproxy_weights_end_at_256(void **state)
+{
+    struct bed b;
+    static const struct description_input heavy = {.id = "h", .address = "10.0.0.1", .port = "80", .weight = "1024"};
+    static const struct description_input half = {.id = "i", .address = "10.0.0.2", .port = "80", .weight = "512"};
+    static const struct description_input light = {.id = "j", .address = "10.0.0.3", .port = "80", .weight = "1"};
+    static const struct description_input full = {.id = "k", .address = "10.0.0.4", .port = "80", .weight = "256"};
+    static const struct description_input backup = {
+        .id = "s", .address = "10.0.0.5", .port = "80", .weight = "2048", .priority = "1"};
+    begin(&b, &format_haproxy);
+    add(&b, STATE_PASSING, &heavy);
+    add(&b, STATE_PASSING, &half);
+    add(&b, STATE_PASSING, &backup);
+    add(&b, STATE_PASSING, &light);
+    service(&b, "web");
+    add(&b, STATE_PASSING, &light);
+    add(&b, STATE_PASSING, &full);
+    service(&b, "api");
+    add(&b, STATE_PASSING, &nasty);
+    service(&b, "alone");
+    finish(&b,
+           BALANCER_HEAD "\nbackend web\n"
+                         "    server h 10.0.0.1:80 weight 256 check\n"
+                         "    server i 10.0.0.2:80 weight 128 check\n"
+                         "    server s 10.0.0.5:80 weight 256 check backup\n"
+                         "    server j 10.0.0.3:80 weight 1 check\n"
+                         "\nbackend api\n"
+                         "    server j 10.0.0.3:80 weight 1 check\n"
+                         "    server k 10.0.0.4:80 weight 256 check\n"
+                         "\nbackend alone\n"
+                         "    server N-1 10.0.0.8:83 weight 256 check\n",
+           "");
+}
+
+static void nginx_has_an_upstream_for_each_service(void **state)
+{
+    struct bed b;
+    begin(&b, &format_nginx);
+    add(&b, STATE_PASSING, &plain);
+    add(&b, STATE_WARNING, &dual);
+    add(&b, STATE_DRAINING, &v6);
+    add(&b, STATE_PASSING, &nasty);
+    service(&b, "My_App");
+    service(&b, "none");
+    finish(&b,
+           BALANCER_HEAD "\nupstream My_App {\n"
+                         "    server 10.0.0.5:80 weight=1;\n"
+                         "    server 10.0.0.6:81 weight=3 backup;\n"
+                         "    server [2001:db8::7]:82 weight=1 down;\n"
+                         "    server 10.0.0.8:83 weight=65535;\n"
+                         "}\n"
+                         "\nupstream none {\n"
+                         "    server 127.0.0.1:1 down; # there is nobody\n"
+                         "}\n",
+           "");
+}
+
+/* The lowest priority is that of those who are served: a backup of nobody would be no backup. */
+static void who_is_not_served_makes_nobody_a_backup(void **state)
+{
+    struct bed b;
+    begin(&b, &format_nginx);
+    add(&b, STATE_CRITICAL, &plain);
+    add(&b, STATE_PASSING, &dual);
+    service(&b, "web");
+    finish(&b,
+           BALANCER_HEAD "\nupstream web {\n"
+                         "    server 10.0.0.5:80 weight=1 down;\n"
+                         "    server 10.0.0.6:81 weight=3;\n"
+                         "}\n",
+           "");
+}
+
+static void formats_are_found_by_name(void **state)
+{
+    for (size_t i = 0; format_table[i] != NULL; i++) {
+        assert_ptr_equal(format_find(format_table[i]->name), format_table[i]);
+        assert_non_null(strstr(FORMAT_NAMES, format_table[i]->name));
+    }
+    assert_null(format_find("toml"));
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(a_service_file_has_all_that_was_said),
+        cmocka_unit_test(ports_with_names_of_their_own_are_an_object),
+        cmocka_unit_test(regions_are_written),
+        cmocka_unit_test(an_empty_registry_is_a_good_file),
+        cmocka_unit_test(hosts_has_each_address_with_its_names),
+        cmocka_unit_test(a_zone_has_the_names_of_dns),
+        cmocka_unit_test(a_name_with_an_underscore_is_there_in_both_forms),
+        cmocka_unit_test(targets_have_labels),
+        cmocka_unit_test(a_named_port_takes_the_place_of_the_own),
+        cmocka_unit_test(haproxy_has_a_backend_for_each_service),
+        cmocka_unit_test(haproxy_weights_end_at_256),
+        cmocka_unit_test(nginx_has_an_upstream_for_each_service),
+        cmocka_unit_test(who_is_not_served_makes_nobody_a_backup),
+        cmocka_unit_test(formats_are_found_by_name),
+    };
+    return cmocka_run_group_tests_name("cli format", tests, NULL, NULL);
+}

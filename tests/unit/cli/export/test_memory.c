@@ -1,0 +1,108 @@
+/* Export without memory: a file is whole, or says that it is not, and nothing leaks. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include <cmocka.h>
+#include <string.h>
+
+#include "cli/export/format.h"
+#include "tests/lib/c/heap.h"
+
+static const char *const tags[] = {"v_2", "blue"};
+static const struct meta meta[] = {{"k", "v"}};
+static const struct port_input ports[] = {{"dns", "53/udp"}};
+static const struct description_input in = {.id = "a",
+                                            .address = "10.0.0.5,2001:db8::5",
+                                            .port = "80",
+                                            .tags = tags,
+                                            .n_tags = 2,
+                                            .meta = meta,
+                                            .n_meta = 1,
+                                            .ports = ports,
+                                            .n_ports = 1};
+static const struct description_limits limits = {8, 8, 8, 8, 4096};
+
+/* True: the text is whole. */
+static bool write(const struct format *format, const struct catalog_service *s, struct buf *out)
+{
+    const struct format_options o = {.domain = "d", .ns = "n", .ttl_s = 1};
+    struct buf warnings;
+    struct format_run run = {.options = &o, .out = out, .warnings = &warnings};
+    buf_init(&warnings, 0);
+    if (format->begin != NULL)
+        format->begin(&run);
+    format->service(&run, s);
+    if (format->end != NULL)
+        format->end(&run);
+    bool is_whole = !out->failed && !warnings.failed;
+    buf_fini(&warnings);
+    return is_whole;
+}
+
+static void a_format_fails_or_is_whole(void **state)
+{
+    struct catalog_instance i = {.state = STATE_PASSING};
+    const struct catalog_service s = {"My_App", "my-app", &i, 1};
+    assert_int_equal(description_new(&in, &limits, &i.desc, NULL), 0);
+    for (size_t f = 0; format_table[f] != NULL; f++) {
+        struct buf whole, out;
+        buf_init(&whole, 0);
+        assert_true(write(format_table[f], &s, &whole));
+        long live = heap_live();
+        for (unsigned n = 0;; n++) {
+            buf_init(&out, 0);
+            heap_fail_at(n);
+            bool is_whole = write(format_table[f], &s, &out);
+            bool was_reached = heap_reset();
+            assert_int_equal(is_whole, !was_reached);
+            if (is_whole)
+                assert_string_equal(buf_cstr(&out), buf_cstr(&whole));
+            buf_fini(&out);
+            assert_int_equal(heap_live(), live);
+            if (!was_reached)
+                break;
+        }
+        buf_fini(&whole);
+    }
+    description_unref(i.desc);
+}
+
+static int text_read(void *arg, void *to, size_t cap, struct err *e)
+{
+    static const char text[] = "*6\r\n+id\r\n+a\r\n+address\r\n+10.0.0.5\r\n+port\r\n:80\r\n";
+    memcpy(to, text, sizeof(text) - 1);
+    return (int)sizeof(text) - 1;
+}
+
+static void an_instance_is_read_or_not(void **state)
+{
+    struct reply_source s;
+    struct reply r;
+    reply_source_init(&s, text_read, NULL);
+    assert_int_equal(reply_read(&s, &r, NULL), 0);
+    long live = heap_live();
+    for (unsigned n = 0;; n++) {
+        struct catalog_instance i;
+        heap_fail_at(n);
+        int rc = catalog_parse(&r, false, &i, NULL);
+        if (!heap_reset()) {
+            assert_int_equal(rc, 0);
+            description_unref(i.desc);
+            break;
+        }
+        assert_int_equal(rc, ERR_NOMEM);
+        assert_int_equal(heap_live(), live);
+    }
+    reply_fini(&r);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(a_format_fails_or_is_whole),
+        cmocka_unit_test(an_instance_is_read_or_not),
+    };
+    return cmocka_run_group_tests_name("cli export memory", tests, NULL, NULL);
+}

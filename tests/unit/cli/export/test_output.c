@@ -1,0 +1,178 @@
+/* A file is replaced as a whole, by another text only, and stays what it was otherwise. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include <cmocka.h>
+#include <dirent.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "cli/export/output.h"
+
+static char folder[64], path[96], other[96];
+
+static int setup(void **state)
+{
+    strcpy(folder, "/tmp/rollcall-output-XXXXXX");
+    assert_non_null(mkdtemp(folder));
+    snprintf(path, sizeof(path), "%s/file.conf", folder);
+    snprintf(other, sizeof(other), "%s/other", folder);
+    return 0;
+}
+
+static int teardown(void **state)
+{
+    (void)unlink(path);
+    (void)unlink(other);
+    assert_int_equal(rmdir(folder), 0); /* nothing is left behind */
+    return 0;
+}
+
+static bool put(const char *name, const char *text, const struct output_stamp *stamp)
+{
+    struct output o;
+    struct err e = {.code = 0};
+    bool is_changed;
+    if (output_begin(&o, name, &e) != 0)
+        fail_msg("%s", e.text);
+    output_write(&o, text, strlen(text));
+    if (output_commit(&o, stamp, &is_changed, &e) != 0)
+        fail_msg("%s", e.text);
+    return is_changed;
+}
+
+static void assert_file(const char *name, const char *wanted)
+{
+    char text[256] = "";
+    FILE *f = fopen(name, "r");
+    assert_non_null(f);
+    text[fread(text, 1, sizeof(text) - 1, f)] = '\0';
+    fclose(f);
+    assert_string_equal(text, wanted);
+}
+
+static void another_text_replaces_the_file(void **state)
+{
+    assert_true(put(path, "one\n", NULL));
+    assert_file(path, "one\n");
+    assert_true(put(path, "one\ntwo\n", NULL));
+    assert_file(path, "one\ntwo\n");
+    assert_true(put(path, "", NULL));
+    assert_file(path, "");
+}
+
+static void the_same_text_does_not_touch_it(void **state)
+{
+    struct stat before, after;
+    assert_true(put(path, "one\n", NULL));
+    assert_int_equal(stat(path, &before), 0);
+    assert_false(put(path, "one\n", NULL));
+    assert_int_equal(stat(path, &after), 0);
+    assert_true(before.st_ino == after.st_ino && before.st_mtim.tv_nsec == after.st_mtim.tv_nsec &&
+                before.st_ctim.tv_nsec == after.st_ctim.tv_nsec);
+}
+
+static void the_mode_stays(void **state)
+{
+    struct stat st;
+    assert_true(put(path, "one\n", NULL));
+    assert_int_equal(chmod(path, 0604), 0);
+    assert_true(put(path, "two\n", NULL));
+    assert_int_equal(stat(path, &st), 0);
+    assert_int_equal(st.st_mode & 07777, 0604);
+}
+
+static void the_owner_stays(void **state)
+{
+    struct stat st;
+    if (geteuid() != 0)
+        skip(); /* nobody else can give a file away */
+    assert_true(put(path, "one\n", NULL));
+    assert_int_equal(chown(path, 12, 34), 0);
+    assert_true(put(path, "two\n", NULL));
+    assert_int_equal(stat(path, &st), 0);
+    assert_true(st.st_uid == 12 && st.st_gid == 34);
+}
+
+static void a_link_stays_one(void **state)
+{
+    struct stat st;
+    assert_true(put(other, "one\n", NULL));
+    assert_int_equal(symlink("other", path), 0);
+    assert_true(put(path, "two\n", NULL));
+    assert_file(other, "two\n");
+    assert_int_equal(lstat(path, &st), 0);
+    assert_true(S_ISLNK(st.st_mode));
+}
+
+static void what_is_dropped_leaves_nothing(void **state)
+{
+    struct output o;
+    assert_true(put(path, "one\n", NULL));
+    assert_int_equal(output_begin(&o, path, NULL), 0);
+    output_write(&o, "two\n", 4);
+    output_drop(&o);
+    assert_file(path, "one\n");
+}
+
+static void what_cannot_be_written_says_so(void **state)
+{
+    struct output o;
+    struct err e = {.code = 0};
+    assert_int_equal(output_begin(&o, folder, &e), ERR_BADARG);
+    assert_non_null(strstr(e.text, "is no file"));
+    assert_int_equal(output_begin(&o, "/tmp/rollcall-no-such-folder/x", &e), ERR_UNAVAILABLE);
+    assert_non_null(strstr(e.text, "cannot write /tmp/rollcall-no-such-folder/x: "));
+    assert_int_equal(output_begin(&o, "/dev/null", &e), ERR_BADARG);
+}
+
+static void a_full_disk_leaves_the_old_text(void **state)
+{
+    struct output o;
+    struct err e = {.code = 0};
+    bool is_changed;
+    assert_true(put(path, "one\n", NULL));
+    assert_int_equal(output_begin(&o, path, &e), 0);
+    assert_non_null(freopen("/dev/full", "w+", o.file));
+    output_write(&o, "two\n", 4);
+    assert_int_equal(output_commit(&o, NULL, &is_changed, &e), ERR_UNAVAILABLE);
+    assert_non_null(strstr(e.text, "No space left"));
+    assert_file(path, "one\n");
+}
+
+static void a_stamp_grows_and_is_no_reason_to_write(void **state)
+{
+    struct output_stamp stamp = {.at = 2, .width = 10, .value = 1000};
+    assert_true(put(path, "a            b 1\n", &stamp));
+    assert_file(path, "a       1000 b 1\n");
+    stamp.value = 2000;
+    assert_false(put(path, "a            b 1\n", &stamp));
+    assert_file(path, "a       1000 b 1\n");
+    assert_true(put(path, "a            b 2\n", &stamp));
+    assert_file(path, "a       2000 b 2\n");
+    assert_true(put(path, "a            b 3\n", &stamp)); /* within the same second */
+    assert_file(path, "a       2001 b 3\n");
+}
+
+#define TEST(f) cmocka_unit_test_setup_teardown(f, setup, teardown)
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        TEST(another_text_replaces_the_file),
+        TEST(the_same_text_does_not_touch_it),
+        TEST(the_mode_stays),
+        TEST(the_owner_stays),
+        TEST(a_link_stays_one),
+        TEST(what_is_dropped_leaves_nothing),
+        TEST(what_cannot_be_written_says_so),
+        TEST(a_full_disk_leaves_the_old_text),
+        TEST(a_stamp_grows_and_is_no_reason_to_write),
+    };
+    return cmocka_run_group_tests_name("cli output", tests, NULL, NULL);
+}

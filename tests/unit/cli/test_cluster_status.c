@@ -1,0 +1,80 @@
+/* The lists of INFO cluster: read, shown, and what they make somebody worry about. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+#include <string.h>
+
+#include <cmocka.h>
+
+#include "cli/cluster_status.h"
+
+#define MEMBER(name, more)                                                                                             \
+    "member" name ":endpoint=10.0.0." name ":2379,version=3.4.23,leader=0,revision=7," more "\r\n"
+
+static char shown[4096];
+
+static const char *show(const char *info, void (*write)(const struct cluster_figures *f, struct buf *out))
+{
+    char text[2048];
+    struct cluster_figures f;
+    struct buf out;
+    strcpy(text, info);
+    cluster_figures_init(&f);
+    cluster_figures_take_info(&f, text);
+    buf_init(&out, 0);
+    write(&f, &out);
+    assert_false(out.failed);
+    strcpy(shown, buf_cstr(&out));
+    buf_fini(&out);
+    cluster_figures_fini(&f);
+    return shown;
+}
+
+static void as_json(const struct cluster_figures *f, struct buf *out)
+{
+    struct json j = json_begin(out, false);
+    cluster_figures_json(f, &j);
+}
+
+static void nodes_stand_by_name(void **state)
+{
+    assert_string_equal(show("nodes:2\r\nnode0:name=b,address=10.0.0.2:5380,live=0,leader=0,self=0,instances=3\r\n"
+                             "node1:name=a,address=10.0.0.1:5380,live=1,leader=1,self=1,instances=12\r\n",
+                             cluster_figures_write),
+                        "\nNODE  ADDRESS        STATE         INSTANCES\n"
+                        "a     10.0.0.1:5380  live, leader  12\n"
+                        "b     10.0.0.2:5380  gone          3\n");
+}
+
+static void what_is_wrong_is_said(void **state)
+{
+    static const char info[] = "etcd_quota:1000\r\ncompact_seconds:0\r\nmembers:4\r\n" /* in any order */
+        MEMBER("1", "db_bytes=699,no_space=0,failing=") MEMBER("2", "db_bytes=700,no_space=0,failing=")
+            MEMBER("3", "db_bytes=999,no_space=1,failing=")
+                MEMBER("4", "db_bytes=0,no_space=0,failing=tried twice, no answer");
+    const char *text = show(info, as_json);
+    assert_null(strstr(text, "etcd 10.0.0.1:2379 "));
+    assert_non_null(strstr(text, "\"warnings\":[\"no node compacts etcd "));
+    assert_non_null(strstr(text, "\"etcd 10.0.0.2:2379 has used 70 % of its quota"));
+    assert_non_null(strstr(text, "\"etcd 10.0.0.3:2379 takes no writes"));
+    assert_non_null(strstr(
+        text, "\"etcd 10.0.0.4:2379 does not answer (`systemctl start etcd` on its host): tried twice, no answer\"]"));
+    assert_non_null(strstr(text, "\"failing\":\"tried twice, no answer\"}"));
+    assert_non_null(strstr(show(info, cluster_figures_write), "\nwarning: etcd 10.0.0.4:2379 does not answer"));
+}
+
+static void a_server_that_is_alone_has_none(void **state)
+{
+    assert_string_equal(show("store:sqlite\r\nno colon\r\n", cluster_figures_write), "");
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(nodes_stand_by_name),
+        cmocka_unit_test(what_is_wrong_is_said),
+        cmocka_unit_test(a_server_that_is_alone_has_none),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

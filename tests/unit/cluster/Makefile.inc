@@ -1,0 +1,19 @@
+unit_tests += \
+	tests/unit/cluster/test_faults \
+	tests/unit/cluster/test_memory \
+	tests/unit/cluster/test_peers \
+	tests/unit/cluster/test_record \
+	tests/unit/cluster/test_store
+
+cluster_host_sources = tests/unit/cluster/cluster_host.c tests/unit/cluster/cluster_host.h \
+	tests/unit/cluster/etcd_border.c tests/unit/cluster/etcd_border.h $(heap) $(etcd_model_sources)
+
+tests_unit_cluster_test_faults_SOURCES = tests/unit/cluster/test_faults.c $(cluster_host_sources)
+tests_unit_cluster_test_faults_LDFLAGS = $(WRAP_HEAP)
+tests_unit_cluster_test_memory_SOURCES = tests/unit/cluster/test_memory.c $(cluster_host_sources)
+tests_unit_cluster_test_memory_LDFLAGS = $(WRAP_HEAP)
+tests_unit_cluster_test_peers_LDADD = $(IO_LIBS) $(CMOCKA_LIBS)
+tests_unit_cluster_test_record_SOURCES = tests/unit/cluster/test_record.c $(heap)
+tests_unit_cluster_test_record_LDFLAGS = $(WRAP_HEAP)
+tests_unit_cluster_test_store_SOURCES = tests/unit/cluster/test_store.c $(cluster_host_sources)
+tests_unit_cluster_test_store_LDFLAGS = $(WRAP_HEAP)

@@ -1,0 +1,381 @@
+/* Lists, and the rules between options. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include <arpa/inet.h>
+#include <cmocka.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "tests/unit/config/config_try.h"
+
+static void assert_listen(const char *text, bool is_v6, const char *address, uint16_t port)
+{
+    struct config_listen l;
+    char shown[64];
+    assert_int_equal(config_listen_parse(text, &l, NULL), 0);
+    assert_int_equal(l.is_v6, is_v6);
+    assert_string_equal(inet_ntop(is_v6 ? AF_INET6 : AF_INET, l.address, shown, sizeof(shown)), address);
+    assert_int_equal(l.port, port);
+    assert_string_equal(l.text, text);
+}
+
+static void assert_no_listen(const char *text, const char *message)
+{
+    struct config_listen l;
+    struct err e = {.code = 0};
+    assert_int_equal(config_listen_parse(text, &l, &e), ERR_BADARG);
+    assert_string_equal(e.text, message);
+}
+
+#define LISTEN_FORMS "should be address:port, [v6]:port or unix:/path, with a port up to 65535"
+
+static void listeners(void **state)
+{
+    assert_listen("127.0.0.1:53", false, "127.0.0.1", 53);
+    assert_listen("[2001:db8::1]:0", true, "2001:db8::1", 0);
+    assert_no_listen("127.0.0.1", "\"127.0.0.1\" " LISTEN_FORMS);
+    assert_no_listen("[::1]", "\"[::1]\" " LISTEN_FORMS);
+    assert_no_listen("127.0.0.1:65536", "\"127.0.0.1:65536\" " LISTEN_FORMS);
+    assert_no_listen("127.0.0.1:+5", "\"127.0.0.1:+5\" " LISTEN_FORMS);
+    assert_no_listen("127.0.0.1:", "\"127.0.0.1:\" " LISTEN_FORMS);
+    assert_no_listen("", "\"\" " LISTEN_FORMS);
+    assert_no_listen("::1:53", "\"::1:53\": an IPv6 address goes in brackets, as [::1]:53");
+    assert_no_listen("*:53", "\"*\" is not an address; every address is 0.0.0.0:53 or [::]:53");
+    assert_no_listen("[]:53", "\"\" is not an address; every address is 0.0.0.0:53 or [::]:53");
+    assert_no_listen(":53", "\"\" is not an address; every address is 0.0.0.0:53 or [::]:53");
+    assert_no_listen("]:53", "\"]\" is not an address; every address is 0.0.0.0:53 or [::]:53");
+    assert_no_listen("unix:run",
+                     "\"unix:run\" should be unix: and an absolute path, as unix:/run/rollcall/rollcall.sock");
+    char path[160] = "unix:/", message[256];
+    memset(path + 6, 'a', 106);
+    struct config_listen l;
+    assert_int_equal(config_listen_parse(path, &l, NULL), 0);
+    assert_true(l.is_unix);
+    assert_int_equal(strlen(l.path), 107);
+    path[112] = 'a';
+    snprintf(message, sizeof(message), "the path of a Unix socket has at most 107 bytes, \"%.60s...\" has 108",
+             path + 5);
+    assert_no_listen(path, message);
+}
+
+static void listeners_are_not_repeated(void **state)
+{
+    config_bad("[dns]\nlisten = 127.0.0.1:53, 127.0.0.1:53\n",
+               "t.conf:2: [dns] listen: \"127.0.0.1:53\" is there twice");
+    config_bad("[registry]\nlisten = unix:/a, unix:/a\n", "t.conf:2: [registry] listen: \"unix:/a\" is there twice");
+    config_bad("[dns]\nlisten = 127.0.0.1:5380\n", "[registry] listen: 127.0.0.1:5380 is an address of [dns] listen");
+    config_free(config_good("[dns]\nlisten = 127.0.0.1:0, 127.0.0.1:0\n[registry]\nlisten = 127.0.0.1:0\n"));
+    config_bad("[dns]\nlisten = unix:/a\n",
+               "t.conf:2: [dns] listen: unix:/a is for the protocol only: DNS needs address:port");
+    config_bad("[dns]\nlisten =\n", "t.conf:2: [dns] listen: at least one address is needed, as 127.0.0.1:53");
+}
+
+static void lists_have_a_bound(void **state)
+{
+    struct buf text;
+    buf_init(&text, 0);
+    buf_puts(&text, "[dns]\nallow = 10.0.0.1");
+    for (int i = 2; i <= CONFIG_LIST_MAX; i++)
+        buf_printf(&text, ", 10.0.0.%d", i);
+    struct config *c = config_good(buf_cstr(&text));
+    assert_int_equal(c->dns.n_allow, CONFIG_LIST_MAX);
+    config_free(c);
+    buf_puts(&text, ",10.1.0.0");
+    config_bad(buf_cstr(&text), "t.conf:2: [dns] allow: too many: this list holds at most 32");
+    buf_reset(&text);
+    buf_puts(&text, "[region eu]\nsubnets = 10.0.0.0");
+    for (int i = 1; i < CONFIG_SUBNETS_MAX; i++)
+        buf_printf(&text, ",10.1.%d.0", i);
+    config_free(config_good(buf_cstr(&text)));
+    buf_puts(&text, ",10.2.0.0");
+    config_bad(buf_cstr(&text), "t.conf:2: [region eu] subnets: too many: this list holds at most 256");
+    buf_fini(&text);
+}
+
+static void networks(void **state)
+{
+    config_bad("[dns]\nallow = 10.0.0.1/8\n",
+               "t.conf:2: [dns] allow: \"10.0.0.1/8\" has bits set behind its /8; a single address needs no prefix");
+    config_bad("[dns]\nallow = 10/8\n",
+               "t.conf:2: [dns] allow: \"10/8\" should be an address or a network, as 10.0.0.0/8 or 2001:db8::/32");
+    config_bad("[dns]\nallow = ::1/129\n",
+               "t.conf:2: [dns] allow: \"::1/129\" should be an address or a network, as 10.0.0.0/8 or 2001:db8::/32");
+}
+
+static void domains(void **state)
+{
+    config_bad("[dns]\ndomain = a.b, B\n", "t.conf:2: [dns] domain: a.b. lies inside b.; domains may not be nested");
+    config_bad("[dns]\ndomain = a.b, x, A.b.\n", "t.conf:2: [dns] domain: a.b. is there twice");
+    config_bad("[dns]\ndomain = .\n",
+               "t.conf:2: [dns] domain: \".\": the root cannot be served; name a domain, as service.local");
+    config_bad("[dns]\ndomain =\n", "t.conf:2: [dns] domain: at least one domain is needed, as service.local");
+    struct config *c = config_good("[dns]\ndomain = ab.c, b.c, service.local\n");
+    assert_int_equal(c->dns.n_domains, 3);
+    config_free(c);
+
+    char text[256] = "[dns]\ndomain = ", label[61];
+    memset(label, 'a', 59);
+    label[59] = '\0';
+    snprintf(text, sizeof(text), "[dns]\ndomain = %s.%.58s\n", label, label); /* 1 + 59 + 1 + 58 + 1 = 120 */
+    config_free(config_good(text));
+    snprintf(text, sizeof(text), "[dns]\ndomain = %s.%s\n", label, label);
+    struct err e;
+    assert_int_equal(config_parse(text, strlen(text), "t", &(struct config_source){.path = NULL}, &c, &e), ERR_BADARG);
+    assert_non_null(strstr(e.text, "is too long: a domain has at most 120 bytes"));
+}
+
+static void zone_files_belong_to_domains_by_their_place(void **state)
+{
+    struct config *c = config_good("[dns]\nzone_file = /a,, zones/c\ndomain = a, b, c, d\n");
+    assert_string_equal(c->dns.zone_files[0], "/a");
+    assert_null(c->dns.zone_files[1]);
+    assert_string_equal(c->dns.zone_files[2], "zones/c");
+    assert_null(c->dns.zone_files[3]);
+    config_free(c);
+    config_bad("[dns]\nzone_file = /a, /b\n",
+               "t.conf:2: [dns] zone_file: /b is file 2 of the list, but domain lists 1: the "
+               "first file belongs to the first domain");
+}
+
+static void ns_addresses_of_both_families(void **state)
+{
+    struct config *c = config_good("[dns]\nns_address = 192.0.2.1, 2001:db8::1, 192.0.2.2\n");
+    assert_int_equal(c->dns.n_ns_v4, 2);
+    assert_int_equal(c->dns.n_ns_v6, 1);
+    assert_memory_equal(c->dns.ns_v4[1], "\xc0\x00\x02\x02", 4);
+    config_free(c);
+    config_bad("[dns]\nns_address = ns.example\n",
+               "t.conf:2: [dns] ns_address: \"ns.example\" should be an IPv4 or IPv6 address without a port");
+}
+
+static void a_listener_beyond_loopback_needs_a_password(void **state)
+{
+    const char *hint = "can be reached from other machines: set password_file, or insecure = yes";
+    char message[256];
+    const char *const open[] = {"0.0.0.0:1", "192.0.2.1:1", "[::]:1", "[2001:db8::1]:1", "[::ffff:127.0.0.1]:1"};
+    for (size_t i = 0; i < 5; i++) {
+        char text[128];
+        snprintf(text, sizeof(text), "[registry]\nlisten = 127.0.0.1:5380, %s\n", open[i]);
+        snprintf(message, sizeof(message), "t.conf:2: [registry] listen: %s %s", open[i], hint);
+        config_bad(text, message);
+        snprintf(text, sizeof(text), "[registry]\nlisten = %s\npassword_file = /p\n", open[i]);
+        config_free(config_good(text));
+        snprintf(text, sizeof(text), "[registry]\nlisten = %s\ninsecure = yes\n", open[i]);
+        config_free(config_good(text));
+    }
+    config_free(config_good("[registry]\nlisten = 127.8.9.10:1, [::1]:1, unix:/s\n"));
+    config_free(config_good("[registry]\nlisten =\n"));
+}
+
+static void scripts_and_the_server_have_one_user_or_root(void **state)
+{
+    config_bad("[server]\nuser = nobody\n[script a]\ncommand = /bin/true\nuser = daemon\n",
+               "t.conf:5: [script a] user: a server that runs as [server] user nobody cannot run scripts as daemon; "
+               "leave one of the two out");
+    config_free(config_good("[server]\nuser = nobody\n[script a]\ncommand = /bin/true\nuser = nobody\n"));
+    config_free(config_good("[server]\nuser = root\n[script a]\ncommand = /bin/true\nuser = daemon\n"));
+    config_free(config_good("[script a]\ncommand = /bin/true\nuser = daemon\n"));
+}
+
+static void leases_are_ordered(void **state)
+{
+    config_bad("[registry]\nlease_default = 10s\nlease_min = 20s\n",
+               "t.conf:2: [registry] lease_default: is outside lease_min and lease_max, 20s to 1d");
+    config_bad("[registry]\nlease_max = 20s\n",
+               "t.conf:1: [registry] lease_default: is outside lease_min and lease_max, 1s to 20s");
+    config_bad("[registry]\nlease_min = 1h\nlease_max = 30m\n",
+               "t.conf:2: [registry] lease_min: 1h is more than lease_max, which is 30m");
+}
+
+static void holds_are_ordered(void **state)
+{
+    config_bad("[health]\nflap_hold = 20m\n",
+               "t.conf:2: [health] flap_hold: 20m is more than flap_hold_max, which is 10m");
+    config_free(config_good("[health]\nflap_hold = 10m\n"));
+}
+
+static void ttls_are_ordered(void **state)
+{
+    config_bad("[dns]\nttl = 2s\nttl_min = 3s\n", "t.conf:2: [dns] ttl: is below ttl_min, which is 3s");
+    config_bad("[dns]\nttl_min = 3s\n[service a]\n[service b]\nttl = 2s\n",
+               "t.conf:5: [service b] ttl: is below ttl_min, which is 3s");
+}
+
+static void other_stores_are_refused(void **state)
+{
+    config_bad("[store]\ntype = disk\n", "t.conf:2: [store] type: \"disk\" should be one of memory|sqlite|etcd");
+}
+
+static void a_check_that_names_a_script_needs_it(void **state)
+{
+    config_bad("[service web]\ncheck = script:disk\n",
+               "t.conf:2: [service web] check: there is no section [script disk] that says what it runs");
+    struct config *c =
+        config_good("[service web]\ncheck = script:disk\n[script disk]\ncommand = /bin/df /srv\ntimeout = 3s\n");
+    assert_int_equal(c->n_scripts, 1);
+    assert_string_equal(c->scripts[0].command, "/bin/df /srv");
+    assert_int_equal(c->scripts[0].timeout_ms, 3000);
+    assert_int_equal(c->scripts[0].output_max, 65536);
+    assert_null(c->scripts[0].user);
+    config_free(c);
+}
+
+static void regions_are_known_and_have_networks_of_their_own(void **state)
+{
+    config_bad("[region eu-west]\nsubnets = 10.1.0.0/16\n[region us]\nnear = eu-wst\n",
+               "t.conf:4: [region us] near: there is no section [region eu-wst]; did you mean eu-west?");
+    config_bad("[dns]\nregion = eu\n", "t.conf:2: [dns] region: there is no section [region eu]");
+    config_bad("[region eu]\nsubnets = 10.1.0.0/16, 10.2.0.0/16\n[region us]\nsubnets = 10.0.0.0/8, 10.2.0.0/16\n",
+               "t.conf:4: [region us] subnets: network 2 of the list belongs to [region eu] already");
+    struct config *c = config_good("[dns]\nregion = EU_West\n[region eu-west]\nnear = US\n[region us]\n");
+    assert_int_equal(c->n_regions, 2);
+    assert_string_equal(c->regions[0].near[0], "us");
+    config_free(c);
+    char text[65 * 16] = "";
+    for (int i = 0; i < 65; i++)
+        sprintf(text + strlen(text), "[region r%d]\n", i);
+    config_bad(text, "t.conf:65: there are too many regions: at most 64");
+}
+
+static void notifiers_have_what_their_type_needs(void **state)
+{
+    static const struct {
+        int line;
+        const char *keys, *message;
+    } cases[] = {
+        {1, "group = 1s", "[notify x] type: it must be given: mail, webhook, exec or syslog"},
+        {1, "type = mail", "[notify x] to: mail needs somebody who gets it, as ops@example.com"},
+        {1, "type = webhook", "[notify x] url: a webhook needs its address, as https://hooks.example.com/rollcall"},
+        {1, "type = exec", "[notify x] command: exec needs a program, as /usr/local/bin/page-somebody"},
+        {4, "type = mail\nto = root\nserver = /a",
+         "[notify x] server: of mail it is a host, as smtp.example.com:587, and of syslog a socket, as /dev/log"},
+        {5, "type = mail\nto = root\nserver = a\ncommand = /c",
+         "[notify x] command: server is there, too; which of them takes the mail?"},
+        {4, "type = webhook\nurl = http://a\nuser = a",
+         "[notify x] user: it needs its password, or better password_file"},
+        {3, "type = exec\nto = root\ncommand = /c", "[notify x] to: it belongs to type = mail"},
+        {3, "type = syslog\npassword_file = /p\npassword = p", "[notify x] password_file: password is there, too"},
+        {3, "type = syslog\nsecret_file = /p\nsecret = p", "[notify x] secret_file: secret is there, too"},
+    };
+    char text[200], message[200];
+    for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
+        snprintf(text, sizeof(text), "[notify x]\n%s\n", cases[i].keys);
+        snprintf(message, sizeof(message), "t.conf:%d: %s", cases[i].line, cases[i].message);
+        config_bad(text, message);
+    }
+    struct config *c =
+        config_good("[notify a]\ntype = syslog\nevents = empty, back\nservices = web, db-*\nquiet = 22:00-07:30\n"
+                    "[notify b]\ntype = mail\nto = root\nserver = smtps://[::1]:465\n");
+    assert_int_equal(c->n_notify, 2);
+    assert_int_equal(c->notify[0].events, 1 << 5 | 1 << 6);
+    assert_string_equal(c->notify[0].services[1], "db-*");
+    assert_int_equal(c->notify[0].quiet.to, 7 * 60 + 30);
+    assert_string_equal(c->notify[1].name, "b");
+    assert_int_equal(c->notify[1].events, UINT32_MAX);
+    config_free(c);
+}
+
+static void upstreams_are_addresses_hosts_or_files(void **state)
+{
+    struct config *c =
+        config_good("[forward]\nupstreams = 192.0.2.1, 2001:db8::1, [::1]:5353, 127.0.0.1:54, /run/r, "
+                    "dns.example, Dns-2:54\n"
+                    "allow = local, 10.0.0.0/8\n"
+                    "[forward Corp.Example.]\nupstreams = 10.0.0.1\n[forward x.corp.example]\nupstreams = no\n");
+    const struct config_upstream *u = c->forward.upstreams;
+    assert_int_equal(c->forward.n_upstreams, 7);
+    assert_true(!u[0].is_v6 && u[0].port == 53 && u[0].address[3] == 1);
+    assert_true(u[1].is_v6 && u[1].port == 53 && u[1].address[15] == 1);
+    assert_true(u[2].is_v6 && u[2].port == 5353);
+    assert_true(!u[3].is_v6 && u[3].port == 54);
+    assert_string_equal(u[4].file, "/run/r");
+    assert_true(strcmp(u[5].host, "dns.example") == 0 && u[5].port == 53);
+    assert_true(strcmp(u[6].host, "Dns-2") == 0 && u[6].port == 54);
+    assert_true(c->forward.allow.has_local && c->forward.allow.n == 1);
+    assert_int_equal(c->n_forward_domains, 2);
+    assert_memory_equal(c->forward_domains[0].domain.wire, "\4corp\7example", 14);
+    assert_int_equal(c->forward_domains[1].n_upstreams, 0);
+    config_free(c);
+    config_bad(
+        "[forward]\nupstreams = 192.0.2\n",
+        "t.conf:2: [forward] upstreams: \"192.0.2\" should be an address or a host, as 192.0.2.53, 192.0.2.53:5353, "
+        "[2001:db8::53]:5353 or dns.example.com, or the path of a file like /etc/resolv.conf");
+    config_bad("[forward]\nallow =\n",
+               "t.conf:2: [forward] allow: somebody must be allowed, as local; to forward nothing set upstreams = no");
+}
+
+static void a_domain_is_forwarded_by_one_section_and_is_not_ours(void **state)
+{
+    config_bad("[forward corp.example]\n", "t.conf:1: a domain needs upstreams, as upstreams = 10.0.0.1");
+    config_bad("[forward corp.example]\nupstreams = 10.0.0.1\ntries = 2\n",
+               "t.conf:3: [forward corp.example] tries: holds for all domains: it belongs into [forward]");
+    config_bad("[forward a.example]\nupstreams = 10.0.0.1\n[forward A.example.]\nupstreams = 10.0.0.1\n",
+               "t.conf:3: this domain has a section already");
+    config_bad("[forward Service.local]\nupstreams = 10.0.0.1\n",
+               "t.conf:1: service.local. is answered here; only a domain below it can be another cluster's");
+    static const char one_domain[] = "t.conf:1: a domain is expected, as [forward corp.example]: all names below it "
+                                     "are meant. Names of addresses are below 168.192.in-addr.arpa, and the like";
+    config_bad("[forward *.corp.lan]\nupstreams = 10.0.0.1\n", one_domain);
+    config_bad("[forward 192.168.0.0/16]\nupstreams = 10.0.0.1\n", one_domain);
+    config_bad("[forward]\nupstreams = none\n",
+               "t.conf:2: [forward] upstreams: \"none\": servers are expected, or no: then nothing is forwarded");
+    config_bad("[forward a..b]\n", "t.conf:1: name 'a..b': there is an empty label");
+    config_free(config_good("[forward local]\nupstreams = 10.0.0.1\n"));
+}
+
+static void clusters_have_sections_and_services_name_them(void **state)
+{
+#define DC(n) "[forward dc" #n ".service.local]\nupstreams = 10." #n ".0.53\n"
+    static const char why[] = "each of these needs a section inside a domain of [dns], as [forward dc2.service.local]";
+    char text[256];
+    struct config *c = config_good(DC(2) "as = Service.local\n" DC(
+        3) "[dns]\nfailover = DC3.service.local, dc2.service.local.\n"
+           "[service web]\nfailover = dc2.service.local\n[service db]\nfailover =\n[service x]\nttl = 7\n");
+    assert_memory_equal(c->forward_domains[0].as.wire, "\7service\5local", 15);
+    assert_true(c->forward_domains[0].is_cluster);
+    assert_memory_equal(c->dns.policy.failover, "\2\1\0\0", 4);
+    assert_memory_equal(c->services[0].policy.failover, "\1\0\0\0", 4);
+    assert_memory_equal(c->services[1].policy.failover, "\0\0\0\0", 4);
+    assert_memory_equal(c->services[2].policy.failover, "\2\1\0\0", 4);
+    config_free(c);
+    snprintf(text, sizeof(text), "t.conf:2: [dns] failover: %s", why);
+    config_bad("[dns]\nfailover = dc2.service.local\n", text);
+    snprintf(text, sizeof(text), "t.conf:4: [service web] failover: %s", why);
+    config_bad("[forward corp.example]\nupstreams = 10.0.0.1\n[service web]\nfailover = corp.example\n", text);
+    config_bad("[service web]\nfailover = a,b,c,d,e\n",
+               "t.conf:2: [service web] failover: too many: at most 4 clusters are asked");
+    config_bad("[forward]\nas = service.local\n",
+               "t.conf:2: [forward] as: belongs into a section like [forward dc2.service.local]");
+    config_bad(DC(2) "as = .\n",
+               "t.conf:3: [forward dc2.service.local] as: \".\" should be a domain, as service.local");
+#undef DC
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(listeners),
+        cmocka_unit_test(listeners_are_not_repeated),
+        cmocka_unit_test(lists_have_a_bound),
+        cmocka_unit_test(networks),
+        cmocka_unit_test(domains),
+        cmocka_unit_test(zone_files_belong_to_domains_by_their_place),
+        cmocka_unit_test(ns_addresses_of_both_families),
+        cmocka_unit_test(a_listener_beyond_loopback_needs_a_password),
+        cmocka_unit_test(scripts_and_the_server_have_one_user_or_root),
+        cmocka_unit_test(holds_are_ordered),
+        cmocka_unit_test(regions_are_known_and_have_networks_of_their_own),
+        cmocka_unit_test(notifiers_have_what_their_type_needs),
+        cmocka_unit_test(upstreams_are_addresses_hosts_or_files),
+        cmocka_unit_test(a_domain_is_forwarded_by_one_section_and_is_not_ours),
+        cmocka_unit_test(clusters_have_sections_and_services_name_them),
+        cmocka_unit_test(leases_are_ordered),
+        cmocka_unit_test(ttls_are_ordered),
+        cmocka_unit_test(other_stores_are_refused),
+        cmocka_unit_test(a_check_that_names_a_script_needs_it),
+    };
+    return cmocka_run_group_tests_name("config rules", tests, NULL, NULL);
+}

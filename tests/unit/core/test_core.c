@@ -1,0 +1,694 @@
+/* core/core alone, among fakes: what is carried out in which order, and what happens when a part says no. The fakes
+ * stand in for the registry, publisher, health plan and history at link time and write what they are asked to a trace.
+ */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include <cmocka.h>
+
+#include "core/core.h"
+
+#define TRACE_MAX      4096
+#define BACKLOG_TICKET UINT64_C(999999)
+
+static struct world {
+    char trace[TRACE_MAX];
+    int step_rc; /* of the next steps */
+    int flush_rc, submit_rc, plan_rc, resync_rc;
+    bool is_outrun;
+    uint64_t next_ms; /* of the registry */
+    uint64_t next_ticket;
+    uint64_t submitted[2048];
+    size_t n_submitted;
+    size_t backlog; /* completions that the store has beside those, which do nothing */
+    struct core *core;
+    uint64_t feed_on_reply; /* request that the reply hook feeds once; 0: none */
+    size_t n_replies;
+    size_t n_waiting;              /* effects that nobody waited for */
+    struct instance *changed;      /* by EVENT_DRAIN; NULL: none */
+    const char *file;              /* that defines it */
+    struct store_op noted;         /* the last note */
+    const struct store_news *told; /* by a shared store, once */
+} w;
+
+static const struct core_time now = {.now_ms = 1000, .mono_ms = 5000, .wall_us = 7};
+
+static void note(const char *fmt, ...) PRINTF_LIKE(1, 2);
+static void note(const char *fmt, ...)
+{
+    size_t at = strlen(w.trace);
+    va_list ap;
+    va_start(ap, fmt);
+    vsnprintf(w.trace + at, sizeof(w.trace) - at, fmt, ap);
+    va_end(ap);
+}
+
+/* Compares the trace since the last call. */
+static void expect(const char *text)
+{
+    assert_string_equal(w.trace, text);
+    w.trace[0] = '\0';
+}
+
+/* ── fakes ── */
+
+static struct effect *effect_add(struct effects *x, enum effect_type type)
+{
+    if (x->n == x->cap) {
+        x->cap = x->cap == 0 ? 8 : x->cap * 2;
+        x->items = realloc(x->items, x->cap * sizeof(*x->items));
+    }
+    struct effect *e = &x->items[x->n++];
+    memset(e, 0, sizeof(*e));
+    e->type = type;
+    return e;
+}
+
+static struct description *shown; /* of the latest reply; given back by each step, as a registry does it */
+
+static void show(int n)
+{
+    if (shown != NULL && shown->refs == 1)
+        memset(shown->id, 'x', strlen(shown->id));
+    description_unref(shown);
+    shown = NULL;
+    if (n == 0)
+        return;
+    shown = calloc(1, sizeof(*shown) + 8);
+    shown->refs = 1;
+    snprintf(shown->id, 8, "id%d", n);
+}
+
+/* REGISTER persists; its ticket is the request. The commit changes and replies. RENEW moves a lease and replies at
+ * once. */
+int registry_step(struct registry *r, const struct event *ev, uint64_t now_ms, struct effects *out)
+{
+    show(0);
+    if (w.step_rc != 0) {
+        note("step-fails ");
+        return w.step_rc;
+    }
+    switch (ev->type) {
+    case EVENT_REGISTER:
+        effect_add(out, EFFECT_PERSIST)->u.persist.ticket = ev->request;
+        break;
+    case EVENT_RENEW:
+        effect_add(out, EFFECT_LEASE);
+        effect_add(out, EFFECT_REPLY)->u.reply.request = ev->request;
+        break;
+    case EVENT_STORE: {
+        if (ev->u.news->kind == NEWS_COPIED) {
+            effect_add(out, EFFECT_CHANGE)->u.change.is_quiet = true;
+            break;
+        }
+        if (ev->u.news->kind == NEWS_RESUMED) {
+            effect_add(out, EFFECT_GAP);
+            break;
+        }
+        bool ok = ev->u.news->kind == NEWS_DONE;
+        uint64_t ticket = ev->u.news->ticket;
+        if (ticket == BACKLOG_TICKET)
+            break;
+        note("%s(%d) ", ok ? "committed" : "failed", (int)ticket);
+        if (ok)
+            effect_add(out, EFFECT_CHANGE);
+        struct effect *e = effect_add(out, EFFECT_REPLY);
+        e->u.reply.request = ticket;
+        e->u.reply.code = ok ? 0 : ERR_UNAVAILABLE;
+        show((int)ticket);
+        e->u.reply.desc = ok ? shown : NULL;
+        break;
+    }
+    case EVENT_TIME:
+        note("time ");
+        w.next_ms = UINT64_MAX;
+        effect_add(out, EFFECT_PERSIST)->u.persist.ticket = ++w.next_ticket;
+        break;
+    case EVENT_SESSION_CLOSED:
+        note("closed(%d) ", (int)ev->u.closed.session);
+        break;
+    case EVENT_DRAIN: {
+        struct effect *e = effect_add(out, EFFECT_CHANGE);
+        e->u.change.instance = w.changed;
+        e->u.change.new_state = STATE_DRAINING;
+        break;
+    }
+    default:
+        break;
+    }
+    return 0;
+}
+
+int registry_restore(struct registry *r, const struct store_record *rec, uint64_t now_ms, struct effects *out)
+{
+    if (w.step_rc == 0)
+        effect_add(out, EFFECT_CHANGE);
+    return w.step_rc;
+}
+
+void registry_look_ahead(const struct registry *r, struct event *renewals, size_t n)
+{
+    note("ahead(%zu) ", n);
+}
+
+const struct host_addresses *registry_addresses(const struct registry *r, const struct instance *i)
+{
+    return NULL;
+}
+
+const char *registry_file(const struct registry *r, const struct instance *i)
+{
+    return w.file;
+}
+
+uint64_t registry_next_ms(const struct registry *r)
+{
+    return w.next_ms;
+}
+
+bool registry_is_settled(const struct registry *r)
+{
+    return w.n_submitted == 0;
+}
+
+void publish_effect(struct publisher *p, const struct effect *x, bool can_wait)
+{
+    w.n_waiting += can_wait;
+    note(x->type == EFFECT_LEASE ? "mark-lease " : "mark ");
+}
+
+int publish_flush(struct publisher *p, uint64_t now_ms, uint64_t mono_ms)
+{
+    note(w.flush_rc == 0 ? "flush " : "flush-fails ");
+    return w.flush_rc;
+}
+
+uint64_t publish_next_ms(const struct publisher *p)
+{
+    return 3000;
+}
+
+int health_effect(struct health *h, const struct effect *x, uint64_t now_ms)
+{
+    note("plan ");
+    return w.plan_rc;
+}
+
+int health_resync(struct health *h, const struct registry *r, uint64_t now_ms)
+{
+    note("resync ");
+    return w.resync_rc;
+}
+
+/* There are no residents here. */
+int residents_effect(struct residents *r, const struct effect *x, uint64_t now_ms)
+{
+    return 0;
+}
+
+int residents_resync(struct residents *r, const struct registry *registry, uint64_t now_ms)
+{
+    return 0;
+}
+
+bool residents_next(const struct residents *r, struct event *ev)
+{
+    return false;
+}
+
+void residents_took(struct residents *r)
+{
+}
+
+size_t health_due(struct health *h, uint64_t now_ms, struct probe_job *out, size_t cap)
+{
+    return 0;
+}
+
+bool health_done(struct health *h, uint64_t probe, enum check_status status, const char *output, uint64_t now_ms,
+                 struct event *ev)
+{
+    *ev = (struct event){.type = EVENT_RENEW, .request = 99};
+    return probe != 0;
+}
+
+uint64_t health_next_ms(const struct health *h)
+{
+    return 2000;
+}
+
+void changes_effect(struct changes *c, const struct effect *x, uint64_t wall_us)
+{
+    note("history ");
+}
+
+void changes_restart(struct changes *c, uint64_t revision)
+{
+    note("restart ");
+}
+
+static int fake_submit(struct store *s, const struct store_op *op)
+{
+    if (op->kind == STORE_NOTE)
+        w.noted = *op;
+    note("submit(%d) ", (int)op->ticket);
+    if (w.submit_rc == 0)
+        w.submitted[w.n_submitted++] = op->ticket;
+    return w.submit_rc;
+}
+
+static size_t fake_poll(struct store *s, struct store_news *out, size_t cap)
+{
+    size_t n = w.n_submitted < cap ? w.n_submitted : cap;
+    if (w.told != NULL) {
+        out[0] = *w.told;
+        w.told = NULL;
+        return 1;
+    }
+    if (w.backlog > 0) {
+        n = w.backlog < cap ? w.backlog : cap;
+        for (size_t i = 0; i < n; i++)
+            out[i] = (struct store_news){.kind = NEWS_DONE, .ticket = BACKLOG_TICKET};
+        w.backlog -= n;
+        return n;
+    }
+    for (size_t i = 0; i < n; i++)
+        out[i] = (struct store_news){.kind = NEWS_DONE, .ticket = w.submitted[i]};
+    memmove(w.submitted, w.submitted + n, (w.n_submitted - n) * sizeof(w.submitted[0]));
+    w.n_submitted -= n;
+    return n;
+}
+
+static void on_reply(void *arg, const struct effect *x)
+{
+    const struct effect *e = x;
+    w.n_replies++;
+    note("reply(%d,%s) ", (int)e->u.reply.request,
+         e->u.reply.code != 0      ? "no"
+         : e->u.reply.desc != NULL ? e->u.reply.desc->id
+                                   : "ok");
+    if (w.feed_on_reply != 0) {
+        struct event ev = {.type = EVENT_RENEW, .request = w.feed_on_reply};
+        w.feed_on_reply = 0;
+        core_event(w.core, &ev, &now);
+    }
+}
+
+static void on_probe(void *arg, const struct probe_job *job)
+{
+    note("probe ");
+}
+
+static void on_changed(void *arg)
+{
+    note("wake ");
+}
+
+static bool is_outrun(void *arg)
+{
+    return w.is_outrun;
+}
+
+static int setup_with(const struct store_vtable *vtable)
+{
+    memset(&w, 0, sizeof(w));
+    w.next_ms = UINT64_MAX;
+    struct core_parts parts = {.store_vtable = vtable};
+    struct core_hooks hooks = {.reply = on_reply, .probe = on_probe, .changed = on_changed, .is_outrun = is_outrun};
+    return core_new(&parts, &hooks, &w.core);
+}
+
+static int setup(void **state)
+{
+    static const struct store_vtable vtable = {.is_durable = true, .submit = fake_submit, .poll = fake_poll};
+    return setup_with(&vtable);
+}
+
+static int setup_shared(void **state)
+{
+    static const struct store_vtable vtable = {.is_shared = true, .submit = fake_submit, .poll = fake_poll};
+    return setup_with(&vtable);
+}
+
+static int teardown(void **state)
+{
+    core_free(w.core);
+    show(0);
+    return 0;
+}
+
+static void feed(enum event_type type, uint64_t request)
+{
+    struct event ev = {.type = type, .request = request};
+    if (type == EVENT_SESSION_CLOSED) {
+        ev.u.closed.session = request;
+        ev.request = 0;
+    }
+    core_event(w.core, &ev, &now);
+}
+
+/* ── tests ── */
+
+static void reply_follows_publication(void **state)
+{
+    feed(EVENT_REGISTER, 1);
+    feed(EVENT_RENEW, 2);
+    expect("submit(1) mark-lease ");
+    core_turn(w.core, &now);
+    expect("committed(1) mark plan history flush reply(2,ok) reply(1,id1) wake ");
+    core_turn(w.core, &now);
+    expect("flush ");
+}
+
+static void the_store_is_exchanged_when_all_is_settled(void **state)
+{
+    static const struct store_vtable other = {.is_durable = true, .submit = fake_submit, .poll = fake_poll};
+    feed(EVENT_REGISTER, 1);
+    assert_false(core_is_settled(w.core)); /* the store has it */
+    w.flush_rc = ERR_NOMEM;
+    core_turn(w.core, &now);
+    assert_false(core_is_settled(w.core)); /* nobody has been told */
+    w.flush_rc = 0;
+    core_turn(w.core, &now);
+    assert_true(core_is_settled(w.core));
+    core_set_store(w.core, &other, NULL);
+    assert_ptr_equal(core_parts(w.core)->store_vtable, &other);
+}
+
+static void who_waits_is_told_to_the_publisher(void **state)
+{
+    feed(EVENT_REGISTER, 1);
+    feed(EVENT_RENEW, 2);
+    core_turn(w.core, &now);
+    assert_int_equal(w.n_waiting, 0);
+    feed(EVENT_DRAIN, 3); /* changes, but replies to nobody */
+    assert_int_equal(w.n_waiting, 1);
+    feed(EVENT_RENEW, 4);
+    assert_int_equal(w.n_waiting, 1);
+    core_turn(w.core, &now);
+}
+
+static void refused_op_is_fed_back(void **state)
+{
+    w.submit_rc = ERR_UNAVAILABLE;
+    feed(EVENT_REGISTER, 1);
+    feed(EVENT_RENEW, 2);
+    feed(EVENT_REGISTER, 3);
+    expect("submit(1) mark-lease submit(3) ");
+    core_turn(w.core, &now);
+    expect("failed(1) failed(3) flush reply(2,ok) reply(1,no) reply(3,no) ");
+    assert_int_equal(core_next_ms(w.core), 2000);
+}
+
+static void request_without_memory_is_answered(void **state)
+{
+    w.step_rc = ERR_NOMEM;
+    feed(EVENT_REGISTER, 1);
+    expect("step-fails ");
+    w.step_rc = 0;
+    core_turn(w.core, &now);
+    expect("flush reply(1,no) ");
+}
+
+static void completions_survive_lack_of_memory(void **state)
+{
+    feed(EVENT_REGISTER, 1);
+    feed(EVENT_REGISTER, 2);
+    expect("submit(1) submit(2) ");
+    w.step_rc = ERR_NOMEM;
+    core_turn(w.core, &now);
+    expect("step-fails flush ");
+    assert_in_range(core_next_ms(w.core), now.now_ms + 1, now.now_ms + 100); /* later, not in a busy loop */
+    w.step_rc = 0;
+    core_turn(w.core, &now);
+    expect("committed(1) mark plan history committed(2) mark plan history flush reply(1,id1) reply(2,id2) wake ");
+}
+
+static void closed_session_survives_lack_of_memory(void **state)
+{
+    w.step_rc = ERR_NOMEM;
+    feed(EVENT_SESSION_CLOSED, 8);
+    core_turn(w.core, &now);
+    expect("step-fails step-fails flush ");
+    w.step_rc = 0;
+    core_turn(w.core, &now);
+    expect("closed(8) flush ");
+}
+
+static void replies_wait_for_failed_publication(void **state)
+{
+    w.flush_rc = ERR_NOMEM;
+    feed(EVENT_REGISTER, 1);
+    core_turn(w.core, &now);
+    expect("submit(1) committed(1) mark plan history flush-fails wake ");
+    assert_in_range(core_next_ms(w.core), now.now_ms + 1, now.now_ms + 100);
+    w.flush_rc = 0;
+    core_turn(w.core, &now);
+    expect("flush reply(1,id1) ");
+}
+
+static void deadlines_are_worked_off(void **state)
+{
+    w.next_ms = 1000;
+    assert_int_equal(core_next_ms(w.core), 1000);
+    core_turn(w.core, &now);
+    expect("time submit(1) committed(1) mark plan history flush reply(1,id1) wake ");
+    assert_int_equal(core_next_ms(w.core), 2000);
+}
+
+static void deadlines_do_not_wait_for_a_backlog(void **state)
+{
+    w.next_ms = 1000;
+    w.backlog = 100000; /* more than one turn takes */
+    core_turn(w.core, &now);
+    assert_true(w.backlog > 0);
+    assert_non_null(strstr(w.trace, "time "));
+    assert_int_equal(core_next_ms(w.core), 0);
+    w.backlog = 0;
+    w.trace[0] = '\0';
+}
+
+static void events_from_a_reply_wait_for_the_next_turn(void **state)
+{
+    w.feed_on_reply = 7;
+    feed(EVENT_RENEW, 1);
+    feed(EVENT_RENEW, 2);
+    core_turn(w.core, &now);
+    expect("mark-lease mark-lease flush reply(1,ok) mark-lease reply(2,ok) ");
+    assert_int_equal(core_next_ms(w.core), 0);
+    core_turn(w.core, &now);
+    expect("flush reply(7,ok) ");
+}
+
+static void plan_without_memory_is_made_later(void **state)
+{
+    w.plan_rc = w.resync_rc = ERR_NOMEM;
+    feed(EVENT_REGISTER, 1);
+    core_turn(w.core, &now);
+    expect("submit(1) committed(1) mark plan history flush reply(1,id1) wake ");
+    core_turn(w.core, &now);
+    expect("flush resync ");
+    w.resync_rc = 0;
+    core_turn(w.core, &now);
+    expect("flush resync ");
+    core_turn(w.core, &now);
+    expect("flush ");
+}
+
+static void useless_probe_result_is_dropped(void **state)
+{
+    core_probe_done(w.core, 0, CHECK_PASSING, NULL, &now);
+    expect("");
+    core_probe_done(w.core, 1, CHECK_PASSING, NULL, &now);
+    core_turn(w.core, &now);
+    expect("mark-lease flush reply(99,ok) ");
+}
+
+static void burst_is_answered_whole(void **state)
+{
+    for (uint64_t i = 1; i <= 10000; i++) {
+        feed(EVENT_RENEW, i);
+        w.trace[0] = '\0';
+    }
+    core_turn(w.core, &now);
+    assert_int_equal(w.n_replies, 10000);
+}
+
+/* How many requests are fed until the turn is full; `most` if it is not. */
+static size_t feed_until_full(enum event_type type, size_t most)
+{
+    size_t n = 0;
+    while (n < most && !core_is_full(w.core)) {
+        feed(type, ++n);
+        w.trace[0] = '\0';
+    }
+    return n;
+}
+
+static void turn_takes_so_many_writes(void **state)
+{
+    assert_int_equal(feed_until_full(EVENT_RENEW, 10000), 10000);
+    core_turn(w.core, &now);
+    for (int turn = 0; turn < 3; turn++) {
+        assert_in_range(feed_until_full(EVENT_REGISTER, 2000), 500, 1999);
+        w.backlog = w.n_submitted; /* completions that trace nothing */
+        w.n_submitted = 0;
+        core_turn(w.core, &now);
+        assert_int_equal(w.backlog, 0); /* all that were taken are committed in their turn */
+        assert_false(core_is_full(w.core));
+    }
+}
+
+/* What files define is not in the store, but how it is, for the next start: nobody waits for that, whatever becomes of
+ * it. */
+static void the_state_of_a_files_instance_is_noted(void **state)
+{
+    struct description *d = calloc(1, sizeof(*d) + 2);
+    struct service service = {.name = "web"};
+    struct instance i = {.service = &service, .desc = d, .is_draining = true};
+    const struct event drain = {.type = EVENT_DRAIN};
+    strcpy(d->id, "a");
+    w.changed = &i;
+    core_event(w.core, &drain, &now);
+    expect("mark plan history ");
+    w.file = "web.json";
+    core_event(w.core, &drain, &now);
+    expect("mark plan submit(0) history ");
+    assert_true(w.noted.kind == STORE_NOTE && w.noted.state == STATE_DRAINING && w.noted.is_draining);
+    assert_string_equal(w.noted.service, "web");
+    assert_string_equal(w.noted.id, "a");
+    core_turn(w.core, &now); /* its completion is nobody's */
+    expect("flush wake ");
+    w.submit_rc = ERR_UNAVAILABLE;
+    core_event(w.core, &drain, &now);
+    expect("mark plan submit(0) history ");
+    core_turn(w.core, &now);
+    expect("flush wake ");
+    free(d);
+}
+
+/* Renewals that come together: the memory of all is asked for first, then each is fed, in order. */
+static void renewals_are_looked_ahead(void **state)
+{
+    struct event renewals[3] = {
+        {.type = EVENT_RENEW, .request = 5}, {.type = EVENT_RENEW, .request = 6}, {.type = EVENT_RENEW, .request = 7}};
+    core_renewals(w.core, renewals, 3, &now);
+    expect("ahead(3) mark-lease mark-lease mark-lease ");
+    core_turn(w.core, &now);
+    expect("flush reply(5,ok) reply(6,ok) reply(7,ok) ");
+}
+
+/* It is published and probed, and is no news: not in the history, and nobody is told. */
+static void what_is_restored_is_no_news(void **state)
+{
+    struct store_record rec = {.service = "web", .id = "a"};
+    assert_int_equal(core_restore(w.core, &rec, &now), 0);
+    assert_int_equal(core_restore(w.core, &rec, &now), 0);
+    expect("mark plan mark plan ");
+    w.step_rc = ERR_BADARG;
+    assert_int_equal(core_restore(w.core, &rec, &now), ERR_BADARG);
+    w.step_rc = 0;
+    expect("");
+    core_turn(w.core, &now);
+    expect("flush ");
+}
+
+/* ── a store that other nodes share ── */
+
+static void only_its_news_come_before_requests(void **state)
+{
+    feed(EVENT_REGISTER, 1);
+    expect("submit(1) ");
+    core_begin(w.core, &now);
+    expect("committed(1) mark plan history ");
+    feed(EVENT_RENEW, 2);
+    core_turn(w.core, &now);
+    expect("mark-lease flush reply(1,id1) reply(2,ok) wake ");
+}
+
+static void others_wait_for_the_end_of_the_turn(void **state)
+{
+    feed(EVENT_REGISTER, 1);
+    core_begin(w.core, &now);
+    expect("submit(1) ");
+}
+
+/* They would be decided from what may be no longer true. */
+/* The process was stopped in the middle: what it says now would be true of a time that is long over. */
+static void a_turn_that_stood_still_promises_nothing(void **state)
+{
+    feed(EVENT_RENEW, 1);
+    w.is_outrun = true;
+    expect("mark-lease ");
+    core_turn(w.core, &now);
+    expect("flush reply(1,no) ");
+    w.is_outrun = false;
+    feed(EVENT_RENEW, 2);
+    core_turn(w.core, &now);
+    expect("mark-lease flush reply(2,ok) ");
+}
+
+static void requests_are_refused_without_memory_for_its_news(void **state)
+{
+    const struct store_news copied = {.kind = NEWS_COPIED};
+    w.told = &copied;
+    w.step_rc = ERR_NOMEM;
+    core_begin(w.core, &now);
+    w.step_rc = 0;
+    expect("step-fails ");
+    feed(EVENT_RENEW, 1);
+    feed(EVENT_SESSION_CLOSED, 7);
+    core_turn(w.core, &now);
+    expect("closed(7) mark plan flush reply(1,no) ");
+    core_begin(w.core, &now);
+    feed(EVENT_RENEW, 2);
+    core_turn(w.core, &now);
+    expect("mark-lease flush reply(2,ok) ");
+}
+
+/* Published and probed, but nobody is told; then all who follow the changes start over. */
+static void quiet_changes_are_told_at_once(void **state)
+{
+    const struct store_news copied = {.kind = NEWS_COPIED}, resumed = {.kind = NEWS_RESUMED};
+    w.told = &copied;
+    core_begin(w.core, &now);
+    core_turn(w.core, &now);
+    expect("mark plan flush ");
+    w.told = &resumed;
+    core_begin(w.core, &now);
+    core_turn(w.core, &now);
+    expect("restart flush wake ");
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test_setup_teardown(reply_follows_publication, setup, teardown),
+        cmocka_unit_test_setup_teardown(the_store_is_exchanged_when_all_is_settled, setup, teardown),
+        cmocka_unit_test_setup_teardown(who_waits_is_told_to_the_publisher, setup, teardown),
+        cmocka_unit_test_setup_teardown(refused_op_is_fed_back, setup, teardown),
+        cmocka_unit_test_setup_teardown(request_without_memory_is_answered, setup, teardown),
+        cmocka_unit_test_setup_teardown(completions_survive_lack_of_memory, setup, teardown),
+        cmocka_unit_test_setup_teardown(closed_session_survives_lack_of_memory, setup, teardown),
+        cmocka_unit_test_setup_teardown(replies_wait_for_failed_publication, setup, teardown),
+        cmocka_unit_test_setup_teardown(deadlines_are_worked_off, setup, teardown),
+        cmocka_unit_test_setup_teardown(deadlines_do_not_wait_for_a_backlog, setup, teardown),
+        cmocka_unit_test_setup_teardown(events_from_a_reply_wait_for_the_next_turn, setup, teardown),
+        cmocka_unit_test_setup_teardown(plan_without_memory_is_made_later, setup, teardown),
+        cmocka_unit_test_setup_teardown(useless_probe_result_is_dropped, setup, teardown),
+        cmocka_unit_test_setup_teardown(burst_is_answered_whole, setup, teardown),
+        cmocka_unit_test_setup_teardown(turn_takes_so_many_writes, setup, teardown),
+        cmocka_unit_test_setup_teardown(what_is_restored_is_no_news, setup, teardown),
+        cmocka_unit_test_setup_teardown(renewals_are_looked_ahead, setup, teardown),
+        cmocka_unit_test_setup_teardown(the_state_of_a_files_instance_is_noted, setup, teardown),
+        cmocka_unit_test_setup_teardown(only_its_news_come_before_requests, setup_shared, teardown),
+        cmocka_unit_test_setup_teardown(others_wait_for_the_end_of_the_turn, setup, teardown),
+        cmocka_unit_test_setup_teardown(requests_are_refused_without_memory_for_its_news, setup_shared, teardown),
+        cmocka_unit_test_setup_teardown(quiet_changes_are_told_at_once, setup_shared, teardown),
+        cmocka_unit_test_setup_teardown(a_turn_that_stood_still_promises_nothing, setup_shared, teardown),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

@@ -1,0 +1,9 @@
+unit_tests += \
+	tests/unit/dns/test_cookie \
+	tests/unit/dns/test_heap \
+	tests/unit/dns/test_name \
+	tests/unit/dns/test_zone
+
+tests_unit_dns_test_cookie_SOURCES = tests/unit/dns/test_cookie.c $(scene)
+tests_unit_dns_test_heap_SOURCES = tests/unit/dns/test_heap.c $(heap)
+tests_unit_dns_test_heap_LDFLAGS = $(WRAP_HEAP)

@@ -1,0 +1,305 @@
+/* DNS cookies: those of RFC 9018 appendix A, byte for byte; who gets one, and what a good one is worth. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include <arpa/inet.h>
+#include <cmocka.h>
+
+#include "dns/wire.h"
+#include "tests/lib/c/scene.h"
+
+#define NOW_S 1559731985
+
+static size_t from_hex(const char *hex, uint8_t *out)
+{
+    size_t n = strlen(hex) / 2;
+    for (size_t i = 0; i < n; i++)
+        assert_int_equal(sscanf(hex + 2 * i, "%2hhx", &out[i]), 1);
+    return n;
+}
+
+/* ── cookies ── */
+
+struct vector {
+    const char *secrets, *address;
+    uint32_t now_s;
+    const char *received; /* "": the client's part of `made`, and nothing else */
+    uint32_t received_s;  /* when it was still good */
+    const char *made;
+};
+
+static struct cookie_client client_of(const struct cookies *c, const char *address, uint8_t bytes[16])
+{
+    bool is_v6 = strchr(address, ':') != NULL;
+    assert_int_equal(inet_pton(is_v6 ? AF_INET6 : AF_INET, address, bytes), 1);
+    return (struct cookie_client){c, bytes, is_v6 ? 16 : 4};
+}
+
+static void vectors_of_rfc_9018(void **state)
+{
+    static const struct vector vectors[] = {
+        {"e5e973e5a6b2a43f48e7dc849e37bfcf", "198.51.100.100", 1559731985, "", 0,
+         "2464c4abcf10c957010000005cf79f111f8130c3eee29480"},
+        {"e5e973e5a6b2a43f48e7dc849e37bfcf", "198.51.100.100", 1559734385,
+         "2464c4abcf10c957010000005cf79f111f8130c3eee29480", 1559734385,
+         "2464c4abcf10c957010000005cf7a871d4a564a1442aca77"},
+        {"e5e973e5a6b2a43f48e7dc849e37bfcf", "203.0.113.203", 1559734700,
+         "fc93fc62807ddb8601abcdef5cf78f71a314227b6679ebf5", 1559727985,
+         "fc93fc62807ddb86010000005cf7a9acf73a7810aca2381e"},
+        {"445536bcd2513298075a5d379663c962\ndd3bdf9344b678b185a6f5cb60fca715\n", "2001:db8:220:1:59de:d0f4:8769:82b8",
+         1559741961, "22681ab97d52c298010000005cf7c57926556bd0934c72f8", 1559741961,
+         "22681ab97d52c298010000005cf7c609a6bb79d16625507a"},
+    };
+    for (size_t i = 0; i < sizeof(vectors) / sizeof(vectors[0]); i++) {
+        const struct vector *v = &vectors[i];
+        struct cookies c = {.now_s = v->now_s};
+        uint8_t address[16], expected[COOKIE_LEN], received[COOKIE_LEN], option[COOKIE_OPTION_LEN];
+        assert_int_equal(cookie_secrets_parse(v->secrets, &c.secrets, NULL), 0);
+        struct cookie_client client = client_of(&c, v->address, address);
+        from_hex(v->made, expected);
+        cookie_write_option(&client, expected, option);
+        assert_memory_equal(option, "\0\12\0\30", 4);
+        assert_memory_equal(option + 4, expected, COOKIE_LEN);
+        if (v->received[0] == '\0')
+            continue;
+        from_hex(v->received, received);
+        c.now_s = v->received_s;
+        assert_true(cookie_is_valid(&client, received));
+        received[COOKIE_LEN - 1]++;
+        assert_false(cookie_is_valid(&client, received));
+    }
+}
+
+static void a_cookie_is_one_clients_for_an_hour(void **state)
+{
+    struct cookies c = {.secrets = {.n = 1}, .now_s = UINT32_MAX - 10}; /* in 2106 it goes on at 0 */
+    uint8_t address[16], option[COOKIE_OPTION_LEN], *cookie = option + 4;
+    struct cookie_client client = client_of(&c, "192.0.2.1", address);
+    cookie_write_option(&client, (const uint8_t *)"12345678", option);
+    for (int32_t age_s = -1000; age_s <= 5000; age_s += 50) {
+        c.now_s = UINT32_MAX - 10 + (uint32_t)age_s;
+        assert_int_equal(cookie_is_valid(&client, cookie), age_s >= -300 && age_s <= 3600);
+    }
+    c.now_s = 0;
+    assert_true(cookie_is_valid(&client, cookie));
+    address[3]++;
+    assert_false(cookie_is_valid(&client, cookie));
+    address[3]--;
+    cookie[0]++;
+    assert_false(cookie_is_valid(&client, cookie));
+}
+
+static void secrets_are_lines_of_hexadecimal_digits(void **state)
+{
+    static const char *const bad[] = {"",
+                                      "\n",
+                                      "e5e973e5a6b2a43f48e7dc849e37bfc",
+                                      "e5e973e5a6b2a43f48e7dc849e37bfcg",
+                                      "e5e973e5a6b2a43f48e7dc849e37bfcfa",
+                                      "e5e973e5a6b2a43f48e7dc849e37bfcfe5e973e5a6b2a43f48e7dc849e37bfcf",
+                                      "e5e973e5a6b2a43f48e7dc849e37bfcf\nabc",
+                                      "00000000000000000000000000000000 00000000000000000000000000000000\n"
+                                      "00000000000000000000000000000000"};
+    struct cookie_secrets s;
+    struct err e;
+    for (size_t i = 0; i < sizeof(bad) / sizeof(bad[0]); i++)
+        assert_int_equal(cookie_secrets_parse(bad[i], &s, &e), ERR_BADARG);
+    assert_int_equal(cookie_secrets_parse("\n E5E973E5a6b2a43f48e7dc849e37bfcf \r\n\n", &s, &e), 0);
+    assert_int_equal(s.n, 1);
+    assert_memory_equal(s.bytes[0], "\xe5\xe9\x73\xe5", 4);
+}
+
+/* ── answers ── */
+
+static struct scene scene;
+static struct cookies cookies = {.secrets = {.n = 1}, .now_s = NOW_S};
+static struct limited_networks limited;
+static struct limiter *limiter;
+static uint8_t address[] = {192, 0, 2, 1};
+static uint8_t cookie[COOKIE_MAX + 1] = "12345678";
+
+static int begin(void **state)
+{
+    scene_init(&scene, &(struct scene_options){0});
+    scene_add(&scene, "web", &(struct scene_instance){.id = "a", .address = "10.0.0.1"});
+    scene_flush(&scene);
+    return limiter_new(4711, &limited, &limiter);
+}
+
+static int end(void **state)
+{
+    limiter_free(limiter);
+    scene_fini(&scene);
+    return 0;
+}
+
+struct asked {
+    const char *name; /* NULL: no question */
+    size_t n, len;    /* so many options with so many bytes of `cookie` */
+    bool is_tcp, is_stranger;
+};
+
+/* The answer is in scene.packet; returns its length. */
+static size_t ask(const struct asked *a)
+{
+    uint8_t query[512];
+    size_t len = scene_query(query, &(struct scene_query){.name = a->name != NULL ? a->name : ".", .type = DNS_A});
+    len = a->name != NULL ? len : DNS_HEADER_LEN;
+    wire_put16(query + 4, a->name != NULL);
+    wire_put16(query + 10, 1);
+    struct wire_writer w = wire_writer(query + len, sizeof(query) - len);
+    wire_write(&w, "\0\0\51\4\320\0\0\0\0", 9);
+    wire_write_u16(&w, (uint16_t)(a->n * (4 + a->len)));
+    for (size_t i = 0; i < a->n; i++) {
+        wire_write_u16(&w, DNS_OPTION_COOKIE);
+        wire_write_u16(&w, (uint16_t)a->len);
+        wire_write(&w, cookie, a->len);
+    }
+    assert_false(w.failed);
+    len = (size_t)(w.at - query);
+    struct answer_request rq = {.now_ms = scene.now_ms + SCENE_LAG_MS, .is_tcp = a->is_tcp, .limiter = limiter};
+    struct answer_item item = {.packet = scene.packet,
+                               .len = len,
+                               .cap = a->is_tcp ? DNS_TCP_MAX : DNS_UDP_MAX,
+                               .is_stranger = a->is_stranger,
+                               .client = {&cookies, address, sizeof(address)}};
+    memcpy(scene.packet, query, len);
+    answer_batch(answers_reader(scene.answers, 0), &rq, &item, 1);
+    item.is_stranger = false;
+    scene_ask_again(&scene, answers_reader(scene.answers, 0), &rq, &item, query, len);
+    return item.len;
+}
+
+static unsigned rcode(void)
+{
+    return scene.packet[3] & DNS_RCODE_MASK;
+}
+
+/* An answer whose OPT ends with a good cookie; it is kept for the next question. */
+static bool ends_with_cookie(size_t len)
+{
+    const uint8_t *option = scene.packet + len - COOKIE_OPTION_LEN;
+    struct cookie_client client = {&cookies, address, sizeof(address)};
+    if (len < DNS_HEADER_LEN + DNS_OPT_LEN + COOKIE_OPTION_LEN || memcmp(option - 2, "\0\34\0\12\0\30", 6) != 0 ||
+        memcmp(option + 4, cookie, COOKIE_CLIENT_LEN) != 0 || !cookie_is_valid(&client, option + 4))
+        return false;
+    memcpy(cookie, option + 4, COOKIE_LEN);
+    return true;
+}
+
+static void who_sends_a_cookie_gets_one(void **state)
+{
+    static const char *const names[] = {"web.service.local", "nobody.service.local", "www.example"};
+    for (size_t i = 0; i < 3; i++) {
+        for (int is_tcp = 0; is_tcp < 2; is_tcp++) {
+            assert_true(ends_with_cookie(ask(&(struct asked){.name = names[i], .n = 1, .len = 8, .is_tcp = is_tcp})) ||
+                        i == 2);
+            assert_int_equal(rcode(), i == 0 ? DNS_NOERROR : i == 1 ? DNS_NXDOMAIN : DNS_REFUSED);
+        }
+    }
+    assert_false(ends_with_cookie(ask(&(struct asked){.name = "web.service.local"})));
+}
+
+/* The name is built when it is asked for the first time: the question waits, and its cookie with it. */
+static void a_question_that_waits_keeps_its_cookie(void **state)
+{
+    scene_add(&scene, "cold", &(struct scene_instance){.id = "a", .address = "10.0.0.1"});
+    scene_flush(&scene);
+    assert_true(ends_with_cookie(ask(&(struct asked){.name = "cold.service.local", .n = 1, .len = 24})));
+    assert_int_equal(wire_get16(scene.packet + 6), 1);
+}
+
+static void a_cookie_of_a_wrong_length_is_malformed(void **state)
+{
+    for (size_t len = 0; len <= COOKIE_MAX + 1; len++) {
+        bool is_good = len == 8 || (len >= 16 && len <= 40);
+        size_t n = ask(&(struct asked){.name = "web.service.local", .n = 1, .len = len});
+        assert_int_equal(rcode(), is_good ? DNS_NOERROR : DNS_FORMERR);
+        assert_int_equal(ends_with_cookie(n), is_good);
+    }
+}
+
+static void only_the_first_cookie_counts(void **state)
+{
+    assert_true(ends_with_cookie(ask(&(struct asked){.name = "web.service.local", .n = 3, .len = 8})));
+}
+
+/* As many addresses as fit, and the cookie. */
+static void a_full_answer_has_room_for_it(void **state)
+{
+    scene_policy(&scene, &(struct service_policy){.ttl_s = 5, .answer = ANSWER_ALL}, NULL, 0);
+    for (int i = 0; i < 200; i++) {
+        char id[16], at[16];
+        snprintf(id, sizeof(id), "i%d", i);
+        snprintf(at, sizeof(at), "10.1.0.%d", i);
+        scene_add(&scene, "many", &(struct scene_instance){.id = id, .address = at});
+    }
+    scene_flush(&scene);
+    size_t len = ask(&(struct asked){.name = "many.service.local", .n = 1, .len = 8});
+    assert_true(ends_with_cookie(len));
+    assert_in_range(len, DNS_UDP_MAX - 15, DNS_UDP_MAX);
+    assert_true((scene.packet[2] & DNS_TC >> 8) != 0);
+}
+
+/* RFC 7873 section 5.4. */
+static void a_query_without_a_question_asks_for_a_cookie(void **state)
+{
+    assert_true(ends_with_cookie(ask(&(struct asked){.n = 1, .len = 8})));
+    assert_int_equal(rcode(), DNS_NOERROR);
+    assert_int_equal(wire_get16(scene.packet + 4), 0);
+    assert_true(ends_with_cookie(ask(&(struct asked){.n = 1, .len = 24})));
+    assert_int_equal(rcode(), DNS_NOERROR);
+    cookie[23]++;
+    size_t len = ask(&(struct asked){.n = 1, .len = 24});
+    assert_int_equal(rcode() | scene.packet[17] << 4, DNS_BADCOOKIE);
+    assert_true(ends_with_cookie(len));
+    assert_int_equal(ask(&(struct asked){.n = 0}), DNS_HEADER_LEN);
+    assert_int_equal(rcode(), DNS_FORMERR);
+    assert_int_equal(ask(&(struct asked){.n = 1, .len = 9}), DNS_HEADER_LEN);
+    assert_int_equal(rcode(), DNS_FORMERR);
+}
+
+/* The limit is one a second here. */
+static void a_stranger_is_limited_until_it_is_known(void **state)
+{
+    const struct asked plain = {.name = "web.service.local", .is_stranger = true};
+    assert_true(ask(&plain) > 0 && wire_get16(scene.packet + 6) == 1);
+    size_t len = ask(&plain);
+    assert_int_equal(wire_get16(scene.packet + 6), 0);
+    assert_true((scene.packet[2] & DNS_TC >> 8) != 0 && rcode() == DNS_NOERROR && len < 60);
+    len = ask(&(struct asked){.name = "web.service.local", .n = 1, .len = 8, .is_stranger = true});
+    assert_int_equal(wire_get16(scene.packet + 6), 0);
+    assert_int_equal(rcode(), DNS_BADCOOKIE & DNS_RCODE_MASK);
+    assert_true(ends_with_cookie(len));
+    for (int i = 0; i < 100; i++) {
+        assert_true(ends_with_cookie(
+            ask(&(struct asked){.name = "web.service.local", .n = 1, .len = 24, .is_stranger = true})));
+        assert_int_equal(wire_get16(scene.packet + 6), 1);
+    }
+    ask(&plain);
+    assert_int_equal(wire_get16(scene.packet + 6), 0);
+    const struct answer_counters *c = answer_reader_counters(answers_reader(scene.answers, 0));
+    assert_int_equal(atomic_load(&c->limited), 3);
+    assert_int_equal(atomic_load(&c->badcookie), 1);
+}
+
+int main(void)
+{
+#define ROW(f) cmocka_unit_test_setup_teardown(f, begin, end)
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(vectors_of_rfc_9018),
+        cmocka_unit_test(a_cookie_is_one_clients_for_an_hour),
+        cmocka_unit_test(secrets_are_lines_of_hexadecimal_digits),
+        ROW(who_sends_a_cookie_gets_one),
+        ROW(a_question_that_waits_keeps_its_cookie),
+        ROW(a_cookie_of_a_wrong_length_is_malformed),
+        ROW(only_the_first_cookie_counts),
+        ROW(a_full_answer_has_room_for_it),
+        ROW(a_query_without_a_question_asks_for_a_cookie),
+        ROW(a_stranger_is_limited_until_it_is_known),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

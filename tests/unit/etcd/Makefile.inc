@@ -1,0 +1,6 @@
+unit_tests += \
+	tests/unit/etcd/test_client
+
+tests_unit_etcd_test_client_SOURCES = tests/unit/etcd/test_client.c $(grpc_target) $(heap)
+tests_unit_etcd_test_client_LDADD = $(IO_LIBS) $(CMOCKA_LIBS)
+tests_unit_etcd_test_client_LDFLAGS = $(WRAP_HEAP)

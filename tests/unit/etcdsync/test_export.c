@@ -1,0 +1,563 @@
+/* Our instances in etcd: what each key says, and what is there when instances, writers and etcd itself come and go. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+#include <cmocka.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "etcdsync/export.h"
+#include "tests/lib/c/heap.h"
+#include "tests/lib/c/world.h"
+#include "tests/lib/fakes/etcd_model.h"
+
+#define TTL_S   60
+#define WRITERS 2
+#define SEEDS   40
+
+struct writer {
+    struct vtimer turn;
+    struct etcd *etcd;
+    struct export *export;
+    bool is_writer;
+    char told[256];
+};
+
+static struct rig {
+    struct vtime time;
+    struct world world;
+    struct etcd_model *etcd;
+    struct etcd *other; /* who writes beside us */
+    struct writer writers[WRITERS];
+    struct import_source *sources;
+    size_t n_sources;
+} rig;
+
+/* ── the rig ── */
+
+static void on_change(const struct effect *change)
+{
+    for (size_t i = 0; i < WRITERS; i++) {
+        export_change(rig.writers[i].export, change);
+        vtimer_arm(&rig.writers[i].turn, 0);
+    }
+}
+
+static void on_tell(void *arg, const char *why)
+{
+    struct writer *w = arg;
+    (void)snprintf(w->told, sizeof(w->told), "%s", why != NULL ? why : "well");
+}
+
+static void on_wake(void *arg)
+{
+    vtimer_arm(&((struct writer *)arg)->turn, 0);
+}
+
+static void on_turn(struct vtimer *t)
+{
+    struct writer *w = CONTAINER_OF(t, struct writer, turn);
+    uint64_t now_ms = rig.time.now_us / 1000;
+    export_turn(w->export, w->is_writer, now_ms);
+    uint64_t next_ms = export_next_ms(w->export);
+    if (next_ms != UINT64_MAX && !vtimer_is_armed(&w->turn))
+        vtimer_arm(&w->turn, next_ms > now_ms ? (next_ms - now_ms) * 1000 : 1000);
+}
+
+static void run(uint64_t ms)
+{
+    uint64_t end_us = rig.time.now_us + ms * 1000;
+    while (vtime_step(&rig.time, end_us))
+        ;
+}
+
+static void lead(size_t writer, bool is_writer)
+{
+    rig.writers[writer].is_writer = is_writer;
+    vtimer_arm(&rig.writers[writer].turn, 0);
+}
+
+static void add_sources(const char *form, const char *where)
+{
+    struct dns_name domain;
+    struct config_import c = {.form = strcmp(form, "skydns") == 0      ? IMPORT_SKYDNS
+                                      : strcmp(form, "endpoints") == 0 ? IMPORT_ENDPOINTS
+                                                                       : IMPORT_PLAIN,
+                              .is_names = where[0] == '='};
+    (void)snprintf(c.where, sizeof(c.where), "%s", where + c.is_names);
+    assert_int_equal(dns_name_parse("service.local", &domain, NULL), 0);
+    free(rig.sources);
+    assert_int_equal(import_sources(&c, 1, &domain, 1, &rig.sources, &rig.n_sources), 0);
+}
+
+static void start(uint64_t seed, const char *form, const char *where)
+{
+    rig = (struct rig){.n_sources = 0};
+    add_sources(form, where);
+    world_init(&rig.world);
+    rig.world.change = on_change;
+    vtime_init(&rig.time);
+    rig.etcd = etcd_model_new(&rig.time, 3, seed);
+    rig.other = etcd_model_connect(rig.etcd, NULL);
+    for (size_t i = 0; i < WRITERS; i++) {
+        struct writer *w = &rig.writers[i];
+        const struct export_sink sink = {.arg = w, .tell = on_tell, .wake = on_wake};
+        const struct export_options o = {
+            .sources = rig.sources, .n_sources = rig.n_sources, .ttl_s = TTL_S, .seed = seed};
+        vtimer_init(&w->turn, &rig.time, NULL, on_turn);
+        w->etcd = etcd_model_connect(rig.etcd, NULL);
+        assert_int_equal(export_new(&o, &sink, rig.world.registry, w->etcd, &w->export), 0);
+    }
+    lead(0, true);
+}
+
+static void stop(void)
+{
+    for (size_t i = 0; i < WRITERS; i++) {
+        etcd_model_end(rig.writers[i].etcd); /* calls on their way end here, so the export is still needed */
+        vtimer_disarm(&rig.writers[i].turn);
+        export_free(rig.writers[i].export);
+        etcd_model_disconnect(rig.writers[i].etcd);
+    }
+    etcd_model_end(rig.other);
+    etcd_model_disconnect(rig.other);
+    etcd_model_free(rig.etcd);
+    world_fini(&rig.world);
+    vtime_fini(&rig.time);
+    free(rig.sources);
+    rig.sources = NULL;
+}
+
+static int setup(void **state)
+{
+    (void)state;
+    start(1, "plain", "/svc");
+    run(100);
+    return 0;
+}
+
+static int teardown(void **state)
+{
+    (void)state;
+    stop();
+    return 0;
+}
+
+static void command(const char *line)
+{
+    world_command(&rig.world, line);
+    run(10);
+}
+
+static void on_written(void *arg, int code, const char *why, const struct etcd_txn_result *r)
+{
+    (void)arg, (void)why, (void)r;
+    assert_int_equal(code, 0);
+}
+
+static void on_granted(void *arg, int code, const char *why, int64_t lease, int64_t ttl_s)
+{
+    (void)why, (void)ttl_s;
+    assert_int_equal(code, 0);
+    *(int64_t *)arg = lease;
+}
+
+/* By somebody else; `value` NULL: deletes. */
+static void put_on(const char *key, const char *value, int64_t lease)
+{
+    const struct etcd_op op = {.type = value != NULL ? ETCD_PUT : ETCD_DELETE,
+                               .key = key,
+                               .key_len = strlen(key),
+                               .value = value,
+                               .value_len = value != NULL ? strlen(value) : 0,
+                               .lease = lease};
+    rig.other->vtable->txn(rig.other, &(struct etcd_txn){.then = &op, .n_then = 1}, 1000, on_written, NULL);
+    run(5);
+}
+
+static void put(const char *key, const char *value)
+{
+    put_on(key, value, 0);
+}
+
+/* All that etcd has: "/svc/web/rollcall-a=10.0.0.1:80 ..." */
+static const char *there(void)
+{
+    static char out[65536];
+    const struct etcd_store *s = etcd_model_store(rig.etcd);
+    size_t at = 0;
+    out[0] = '\0';
+    for (size_t i = 0; i < s->n_keys; i++) {
+        const struct etcd_change *c = &s->log[s->keys[i].last - 1];
+        if (!c->is_delete)
+            at += (size_t)snprintf(out + at, sizeof(out) - at, "%s%.*s=%.*s", at > 0 ? " " : "", (int)c->kv.key_len,
+                                   c->kv.key, (int)c->kv.value_len, c->kv.value);
+    }
+    return out;
+}
+
+static size_t n_deletes(void)
+{
+    const struct etcd_store *s = etcd_model_store(rig.etcd);
+    size_t n = 0;
+    for (size_t i = 0; i < s->n; i++)
+        n += s->log[i].is_delete;
+    return n;
+}
+
+static struct export_counts counts(size_t writer)
+{
+    struct export_counts n;
+    export_counts(rig.writers[writer].export, &n);
+    return n;
+}
+
+/* ── what a key says ── */
+
+/* What one instance makes of it. */
+static const char *said(const char *form, const char *where, const char *instance)
+{
+    static char out[1024];
+    start(1, form, where);
+    command(instance);
+    run(100);
+    (void)snprintf(out, sizeof(out), "%s", there());
+    stop();
+    return out;
+}
+
+static void test_forms(void **state)
+{
+    (void)state;
+    assert_string_equal(said("plain", "/svc", "register User_Service A-1 10.0.0.5 80"),
+                        "/svc/User_Service/rollcall-a-1=10.0.0.5:80");
+    assert_string_equal(said("plain", "/svc/", "register web a 2001:db8::5 80"),
+                        "/svc/web/rollcall-a=[2001:db8::5]:80");
+    assert_string_equal(said("plain", "/svc", "register web a 10.0.0.5,2001:db8::5 80"),
+                        "/svc/web/rollcall-a=10.0.0.5:80");
+    assert_string_equal(said("plain", "/svc", "register web a 2001:db8::5 0"), "/svc/web/rollcall-a=2001:db8::5");
+    assert_string_equal(said("plain", "=api|user_service", "register User-Service a 10.0.0.5 80"),
+                        "user_service/rollcall-a=10.0.0.5:80");
+    assert_string_equal(said("plain", "=api|user_service", "register web a 10.0.0.5 80"), "");
+    assert_string_equal(said("endpoints", "services", "register web a 10.0.0.5 80 meta=zone=eu"),
+                        "services/web/rollcall-a={\"Op\":0,\"Addr\":\"10.0.0.5:80\",\"Metadata\":null}");
+    assert_string_equal(said("skydns", "/skydns", "register User_Service a 10.0.0.5 80"),
+                        "/skydns/local/service/user_service/rollcall-a="
+                        "{\"host\":\"10.0.0.5\",\"port\":80,\"priority\":10,\"weight\":100,\"ttl\":5}");
+    assert_string_equal(said("skydns", "/skydns", "register web a 2001:db8::5 0 weight=3 priority=2 meta=text=a\\b"),
+                        "/skydns/local/service/web/rollcall-a="
+                        "{\"host\":\"2001:db8::5\",\"priority\":12,\"weight\":300,\"ttl\":5,\"text\":\"a\\\\b\"}");
+}
+
+/* CoreDNS would take 65540 for 4, the last for the first. */
+static void test_last_priority(void **state)
+{
+    (void)state;
+    assert_non_null(
+        strstr(said("skydns", "/skydns", "register web a 10.0.0.5 80 priority=65530"), "\"priority\":65535,"));
+}
+
+/* It is a label of a name in CoreDNS. */
+static void test_long_id(void **state)
+{
+    (void)state;
+    const char *key = said("plain", "/svc",
+                           "register web aaaaaaaaabbbbbbbbbbccccccccccddddddddddeeeeeeeeeeffffffffffggg 10.0.0.5 80");
+    assert_int_equal(strcspn(key, "="), strlen("/svc/web/") + 63);
+    assert_memory_equal(key, "/svc/web/rollcall-aaaaaaaaabbbbbbbbbbccccccccccdddddddd-", 56);
+}
+
+static void test_nobody_imports_it(void **state)
+{
+    (void)state;
+    const struct description_limits limits = {.tags = 8, .meta = 8, .ports = 8, .checks = 8, .meta_bytes = 1000};
+    static const struct {
+        const char *form, *where, *key;
+        int rc;
+    } rows[] = {{"plain", "/svc", "/svc/web/rollcall-a", ERR_NOTFOUND},
+                {"plain", "=web", "web/rollcall-a", ERR_NOTFOUND},
+                {"plain", "/", "/svc/web/rollcall-a", ERR_NOTFOUND},
+                {"endpoints", "/svc", "/svc/web/rollcall-a", ERR_NOTFOUND},
+                {"skydns", "/s", "/s/local/service/web/rollcall-a", ERR_NOTFOUND},
+                {"plain", "/svc", "/svc/rollcall-web", 0},
+                {"plain", "/svc", "/svc/web/a-rollcall-a", 0},
+                {"plain", "/svc", "/svc/web/rollcall-a/b", 0}};
+    for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
+        struct import_instance out = {.desc = NULL};
+        struct err e;
+        const struct etcd_kv kv = {
+            .key = rows[i].key, .key_len = strlen(rows[i].key), .value = "10.0.0.5:80", .value_len = 11};
+        add_sources(rows[i].form, rows[i].where);
+        assert_int_equal(import_read(&rig.sources[0], &limits, &kv, &out, &e), rows[i].rc);
+        description_unref(out.desc);
+    }
+    free(rig.sources);
+    rig.sources = NULL;
+}
+
+/* ── what becomes of it ── */
+
+static void test_keys_follow_instances(void **state)
+{
+    (void)state;
+    command("register web a 10.0.0.1 80");
+    command("register web b 10.0.0.2 80");
+    assert_string_equal(there(), "/svc/web/rollcall-a=10.0.0.1:80 /svc/web/rollcall-b=10.0.0.2:80");
+    command("register web a 10.0.0.3 80");
+    command("drain web b");
+    assert_string_equal(there(), "/svc/web/rollcall-a=10.0.0.3:80");
+    command("undrain web b");
+    command("deregister web a");
+    assert_string_equal(there(), "/svc/web/rollcall-b=10.0.0.2:80");
+    command("reserve web"); /* a static name wins */
+    run(10);
+    assert_string_equal(there(), "");
+    assert_int_equal(counts(0).keys, 0);
+}
+
+static void test_guard_keeps_them(void **state)
+{
+    (void)state;
+    command("section web protect=50 time=10m check=tcp://:1");
+    command("register web a 10.0.0.1 80");
+    command("register web b 10.0.0.2 80");
+    command("report web a passing");
+    command("probe web a 0 passing");
+    command("probe web b 0 passing");
+    assert_int_equal(counts(0).keys, 2);
+    for (int i = 0; i < 5; i++) {
+        command("probe web a 0 critical");
+        command("probe web b 0 critical");
+    }
+    run(10);
+    assert_string_equal(there(), "/svc/web/rollcall-a=10.0.0.1:80 /svc/web/rollcall-b=10.0.0.2:80");
+}
+
+static void test_what_was_imported_is_left_alone(void **state)
+{
+    (void)state;
+    command("place web a 10.0.0.1 80 file=etcd:/other/web/a");
+    command("place web b 10.0.0.2 80 file=web.conf");
+    command("register web c 10.0.0.3 80 meta=etcd-key=/other/web/c imported=yes");
+    assert_string_equal(there(), "/svc/web/rollcall-b=10.0.0.2:80");
+}
+
+static void test_many_go_in_batches(void **state)
+{
+    (void)state;
+    char line[64];
+    lead(0, false);
+    run(10);
+    for (int i = 0; i < 5000; i++) {
+        (void)snprintf(line, sizeof(line), "register web i%d 10.0.0.1 80", i);
+        world_command(&rig.world, line);
+    }
+    uint64_t before = etcd_model_asked(rig.writers[0].etcd);
+    lead(0, true);
+    run(1000);
+    assert_int_equal(counts(0).keys, 5000);
+    assert_int_equal(counts(0).due, 0);
+    assert_int_equal(counts(0).writes, 5000);
+    assert_in_range(etcd_model_asked(rig.writers[0].etcd) - before, 50, 70);
+    run(200000); /* they are looked at, and right */
+    assert_int_equal(counts(0).writes, 5000);
+}
+
+static void test_memory_runs_out(void **state)
+{
+    (void)state;
+    lead(0, false);
+    run(10);
+    command("register web a 10.0.0.1 80");
+    heap_fail_at(0);
+    export_turn(rig.writers[0].export, true, rig.time.now_us / 1000);
+    assert_true(heap_reset());
+    assert_int_equal(counts(0).keys, 0);
+    lead(0, true);
+    run(2000);
+    assert_string_equal(there(), "/svc/web/rollcall-a=10.0.0.1:80");
+}
+
+static void test_next_writer_takes_them_over(void **state)
+{
+    (void)state;
+    command("register web a 10.0.0.1 80");
+    command("register web b 10.0.0.2 80");
+    lead(0, false);
+    run(1000);
+    command("deregister web b"); /* while nobody writes */
+    lead(1, true);
+    run(1000);
+    assert_int_equal(n_deletes(), 0);
+    run(2 * TTL_S * 1000);
+    assert_string_equal(there(), "/svc/web/rollcall-a=10.0.0.1:80");
+    assert_int_equal(n_deletes(), 1); /* with the former lease */
+    lead(1, false);
+    run(2 * TTL_S * 1000);
+    assert_string_equal(there(), "");
+}
+
+/* To take them over lasts longer than their lease. */
+static void test_next_writer_of_many(void **state)
+{
+    (void)state;
+    char line[64];
+    for (int i = 0; i < 5000; i++) {
+        (void)snprintf(line, sizeof(line), "register web i%d 10.0.0.1 80", i);
+        world_command(&rig.world, line);
+    }
+    run(1000);
+    assert_int_equal(counts(0).writes, 5000);
+    lead(0, false);
+    etcd_model_faults(rig.etcd)->delay_us = 1000000;
+    lead(1, true);
+    run(TTL_S * 1000);
+    assert_in_range(counts(1).due, 1000, 5000);
+    run(5 * TTL_S * 1000);
+    assert_int_equal(counts(1).due, 0);
+    assert_int_equal(n_deletes(), 0);
+}
+
+static void test_etcd_away(void **state)
+{
+    (void)state;
+    command("register web a 10.0.0.1 80");
+    command("register web b 10.0.0.2 80");
+    etcd_model_cut(rig.writers[0].etcd, true, true);
+    command("deregister web a");
+    run(2 * TTL_S * 1000);
+    assert_string_equal(there(), "");
+    assert_true(counts(0).failures > 0);
+    assert_string_not_equal(rig.writers[0].told, "well");
+    etcd_model_cut(rig.writers[0].etcd, false, false);
+    run(15000);
+    assert_string_equal(there(), "/svc/web/rollcall-b=10.0.0.2:80");
+    assert_string_equal(rig.writers[0].told, "well");
+}
+
+static void test_what_others_do(void **state)
+{
+    (void)state;
+    int64_t lease = 0;
+    rig.other->vtable->grant(rig.other, 1000, 1000, on_granted, &lease);
+    put("/svc/web/mine", "10.0.0.9:1");
+    command("register web a 10.0.0.1 80");
+    command("register web b 10.0.0.2 80");
+    put("/svc/web/rollcall-a", NULL);
+    put_on("/svc/web/rollcall-b", "10.0.0.7:1", lease); /* another registry has the same instance */
+    run(130000);
+    assert_string_equal(there(),
+                        "/svc/web/mine=10.0.0.9:1 /svc/web/rollcall-a=10.0.0.1:80 /svc/web/rollcall-b=10.0.0.7:1");
+    command("deregister web a");
+    command("deregister web b");
+    assert_string_equal(there(), "/svc/web/mine=10.0.0.9:1 /svc/web/rollcall-b=10.0.0.7:1");
+}
+
+/* It would be there for ever. */
+static void test_copy_without_a_lease_is_ours(void **state)
+{
+    (void)state;
+    command("register web a 10.0.0.1 80");
+    put("/svc/web/rollcall-a", "6.6.6.6:1");
+    run(130000);
+    assert_string_equal(there(), "/svc/web/rollcall-a=10.0.0.1:80");
+    put("/svc/web/rollcall-a", "6.6.6.6:1");
+    command("deregister web a");
+    assert_string_equal(there(), "");
+}
+
+static void test_keys_are_looked_at_together(void **state)
+{
+    (void)state;
+    char line[64];
+    for (int i = 0; i < 100; i++) {
+        (void)snprintf(line, sizeof(line), "register web i%d 10.0.0.1 80", i);
+        command(line);
+        run(500);
+    }
+    run(120000);
+    uint64_t before = etcd_model_asked(rig.writers[0].etcd);
+    run(600000);
+    assert_in_range(etcd_model_asked(rig.writers[0].etcd) - before, 10 + 30, 2 * 10 + 32); /* and the lease is kept */
+}
+
+/* Whether each instance has its key, and, if `is_all`, nothing else is there. */
+static void compare(uint64_t seed, bool is_all)
+{
+    char line[64], expected[4096] = "";
+    for (unsigned id = 0; id < 10; id++) {
+        (void)snprintf(line, sizeof(line), "%u", id);
+        const struct service *s = registry_service(rig.world.registry, "web");
+        const struct instance *i = s != NULL ? registry_instance(s, line) : NULL;
+        size_t at = strlen(expected);
+        if (i != NULL)
+            (void)snprintf(expected + at, sizeof(expected) - at, "%s/svc/web/rollcall-%u=10.0.0.1:%u",
+                           at > 0 ? " " : "", id, i->desc->port);
+        if (strstr(there(), expected + at + (at > 0)) == NULL)
+            fail_msg("seed %u: no \"%s\" in \"%s\"", (unsigned)seed, expected + at, there());
+    }
+    if (is_all && strcmp(there(), expected) != 0)
+        fail_msg("seed %u: \"%s\" in place of \"%s\"", (unsigned)seed, there(), expected);
+}
+
+/* Messages are late and lost, the writer changes. Soon all is there, and at last nothing else. */
+static void shuffle(uint64_t seed)
+{
+    char line[64];
+    struct rng r = {.state = seed};
+    start(seed, "plain", "/svc");
+    for (int i = 0; i < 400; i++) {
+        *etcd_model_faults(rig.etcd) =
+            (struct etcd_faults){.delay_us = 5000, .late_permille = 100, .late_us = 8000000, .lost_permille = 50};
+        unsigned id = (unsigned)rng_below(&r, 10), port = 1 + (unsigned)rng_below(&r, 9);
+        if (rng_chance(&r, 500))
+            (void)snprintf(line, sizeof(line), "register web %u 10.0.0.1 %u", id, port);
+        else
+            (void)snprintf(line, sizeof(line), "deregister web %u", id);
+        world_command(&rig.world, line);
+        if (rng_chance(&r, 20)) {
+            bool is_first = rig.writers[0].is_writer;
+            lead(0, !is_first);
+            lead(1, is_first);
+        }
+        run(rng_below(&r, 1000));
+    }
+    *etcd_model_faults(rig.etcd) = (struct etcd_faults){.delay_us = 5000};
+    run(30000);
+    compare(seed, false);
+    run(4 * TTL_S * 1000);
+    compare(seed, true);
+    stop();
+}
+
+static void test_all_is_right_at_last(void **state)
+{
+    (void)state;
+    for (uint64_t seed = 1; seed <= SEEDS; seed++)
+        shuffle(seed);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(test_forms),
+        cmocka_unit_test(test_last_priority),
+        cmocka_unit_test(test_long_id),
+        cmocka_unit_test(test_nobody_imports_it),
+        cmocka_unit_test_setup_teardown(test_keys_follow_instances, setup, teardown),
+        cmocka_unit_test_setup_teardown(test_guard_keeps_them, setup, teardown),
+        cmocka_unit_test_setup_teardown(test_what_was_imported_is_left_alone, setup, teardown),
+        cmocka_unit_test_setup_teardown(test_many_go_in_batches, setup, teardown),
+        cmocka_unit_test_setup_teardown(test_memory_runs_out, setup, teardown),
+        cmocka_unit_test_setup_teardown(test_next_writer_takes_them_over, setup, teardown),
+        cmocka_unit_test_setup_teardown(test_next_writer_of_many, setup, teardown),
+        cmocka_unit_test_setup_teardown(test_etcd_away, setup, teardown),
+        cmocka_unit_test_setup_teardown(test_what_others_do, setup, teardown),
+        cmocka_unit_test_setup_teardown(test_copy_without_a_lease_is_ours, setup, teardown),
+        cmocka_unit_test_setup_teardown(test_keys_are_looked_at_together, setup, teardown),
+        cmocka_unit_test(test_all_is_right_at_last),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

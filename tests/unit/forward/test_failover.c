@@ -1,0 +1,537 @@
+/* Names of ours that other clusters have: what they are called there, who is asked, and in what order. On virtual
+ * time. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include <cmocka.h>
+
+#include "dns/message.h"
+#include "dns/wire.h"
+#include "forward/rename.h"
+#include "forward/wire.h"
+#include "tests/unit/forward/upstreams.h"
+
+static struct upstreams u;
+static const struct elsewhere elsewhere = {.clusters = {2, 3}, .ttl_s = 5, .apex_len = 15};
+
+static int finish(void **state)
+{
+    upstreams_fini(&u);
+    return 0;
+}
+
+static struct dns_name name_of(const char *text)
+{
+    struct dns_name name = {0};
+    assert_int_equal(dns_name_parse(text, &name, NULL), 0);
+    return name;
+}
+
+/* Server a is dc2, b is dc3, and c is for all that is outside. */
+static void begin(void)
+{
+    upstreams_init(&u, 3, 64);
+    u.o.cache_bytes = 1 << 20;
+    u.o.n_routes = 3;
+    u.o.routes[0].servers = 4;
+    for (size_t i = 1; i < 3; i++)
+        u.o.routes[i] = (struct forward_route){.domain = name_of(i == 1 ? "dc2.service.local" : "dc3.service.local"),
+                                               .as = name_of("service.local"),
+                                               .number = (uint32_t)i + 1,
+                                               .servers = UINT32_C(1) << (i - 1),
+                                               .is_cluster = 1};
+    forward_configure(u.forward, &u.o, u.now_ms);
+    u.elsewhere = &elsewhere;
+    u.own_rcode = DNS_NXDOMAIN;
+}
+
+/* The server has no such name, and says so for a minute. */
+static void forget(struct upstream *s)
+{
+    s->rcode = DNS_NXDOMAIN;
+    s->soa_minimum_s = 60;
+}
+
+/* The answer that came last, in the words of dig. */
+static void expect_reply(const char *part)
+{
+    struct buf text, reason;
+    char rcode[MESSAGE_RCODE_MAX];
+    buf_init(&text, 0);
+    buf_init(&reason, 0);
+    assert_int_equal(message_text(u.reply, u.reply_len, &text, &reason, rcode), 0);
+    buf_printf(&text, "%s", buf_cstr(&reason));
+    if (strstr(buf_cstr(&text), part) == NULL)
+        fail_msg("\"%s\" is not in: %s", part, buf_cstr(&text));
+    buf_fini(&text);
+    buf_fini(&reason);
+}
+
+/* With EDNS. Returns the length of an answer that is there at once, which is then the last reply. */
+static size_t ask(const char *name)
+{
+    uint8_t packet[DNS_UDP_MAX];
+    size_t len = upstreams_ask_packet(&u, name, packet, upstreams_query(name, DNS_A, 1232, packet), false, 1);
+    memcpy(u.reply, packet, len);
+    u.reply_len = len > 0 ? len : u.reply_len;
+    return len;
+}
+
+/* ── order ── */
+
+static void the_first_cluster_that_has_somebody_answers(void **state)
+{
+    begin();
+    forget(&u.servers[0]);
+    u.servers[1].ttl_s = 300;
+    assert_int_equal(ask("Web.service.local"), 0);
+    assert_memory_equal(u.queries[0].bytes + 2, "\0\0", 2); /* no RD: what it has itself */
+    assert_memory_equal(u.queries[0].bytes + 12, "\3web\7service\5local", 19);
+    upstreams_run(&u, 100);
+    upstreams_expect(&u, "0 a\n20 b\n40 Web.service.local NOERROR\n");
+    expect_reply("Web.service.local.\t5\tIN\tA\t10.0.0.1");
+    expect_reply("nobody here: answered by dc3.service.local");
+    assert_int_equal(wire_get16(u.reply + 2), DNS_QR | DNS_AA | DNS_RD | DNS_RA);
+    assert_int_equal(wire_get16(u.reply), 0x1234);
+    assert_true(ask("web.service.local") > 0); /* both are known now */
+    expect_reply("web.service.local.\t5\tIN\tA\t10.0.0.1");
+    assert_int_equal(wire_get16(u.reply + 2), DNS_QR | DNS_AA | DNS_RD | DNS_RA);
+    upstreams_expect(&u, "");
+}
+
+/* Else who prefers IPv6 went to the third cluster while the second one is well. */
+static void a_cluster_with_somebody_answers_for_all_types(void **state)
+{
+    begin();
+    u.servers[0].soa_minimum_s = 60; /* the name is there, with other types */
+    u.servers[1].ttl_s = 60;
+    ask("web.service.local");
+    upstreams_run(&u, 100);
+    upstreams_expect(&u, "0 a\n20 own\n20 web.service.local NOERROR\n"); /* and not NXDOMAIN, which is for all types */
+    expect_reply("nobody here: answered by dc2.service.local");
+}
+
+static void a_cluster_that_says_it_has_nobody_is_passed_over(void **state)
+{
+    begin();
+    u.servers[0].soa_minimum_s = 60;
+    u.servers[0].has_nobody = true;
+    forget(&u.servers[1]);
+    ask("web.service.local");
+    upstreams_run(&u, 100);
+    upstreams_expect(&u, "0 a\n20 b\n40 own\n40 web.service.local NOERROR\n");
+    expect_reply("nobody there either: dc2.service.local dc3.service.local)");
+}
+
+/* They are asked with EDNS all the same: its reason is needed. */
+static void who_asks_without_edns_gets_none(void **state)
+{
+    begin();
+    u.servers[0].ttl_s = 60;
+    u.servers[0].n_records = 100;
+    upstreams_ask(&u, "web.service.local", 1);
+    upstreams_run(&u, 100);
+    upstreams_expect(&u, "0 a\n20 web.service.local NOERROR truncated\n");
+    assert_true(u.queries[0].len > u.queries[0].bytes[11]);
+    assert_int_equal(u.queries[0].bytes[11], 1);
+    assert_int_equal(wire_get16(u.reply + 10), 0);
+    assert_int_equal(wire_get16(u.reply + 6), (512 - 12 - 23) / 16);
+}
+
+static void what_is_kept_belongs_to_the_name_there(void **state)
+{
+    begin();
+    u.servers[0].ttl_s = u.servers[2].ttl_s = 60;
+    ask("web.service.local");
+    upstreams_run(&u, 100);
+    u.elsewhere = NULL;
+    assert_true(ask("web.dc2.service.local") > 0);
+    expect_reply("web.dc2.service.local.\t60\tIN\tA\t10.0.0.1");
+    assert_int_equal(wire_get16(u.reply + 2) & DNS_RD, DNS_RD);
+    assert_true(ask("web.service.local") > 0); /* as if it were a name outside, where .local is not asked for */
+    assert_int_equal(wire_get16(u.reply + 2) & DNS_RCODE_MASK, DNS_NXDOMAIN);
+    upstreams_expect(&u, "0 a\n20 web.service.local NOERROR\n");
+}
+
+static void many_who_ask_are_one_question_for_each_cluster(void **state)
+{
+    begin();
+    forget(&u.servers[0]);
+    u.servers[1].ttl_s = 60;
+    for (int i = 0; i < 3; i++)
+        ask("web.service.local");
+    upstreams_run(&u, 100);
+    upstreams_expect(
+        &u, "0 a\n20 b\n40 web.service.local NOERROR\n40 web.service.local NOERROR\n40 web.service.local NOERROR\n");
+}
+
+/* RFC 7873 section 5.2: from the cache as well. */
+static void who_sent_a_cookie_gets_one(void **state)
+{
+    static const uint8_t sent[] = {0, 10, 0, 8, 'A', 'B', 'C', 'D', 'E', 'F', 'G', 'H'}, address[4] = {192, 0, 2, 9};
+    static const struct cookies cookies = {.secrets.n = 1};
+    uint8_t packet[DNS_UDP_MAX], option[COOKIE_OPTION_LEN];
+    begin();
+    u.servers[0].ttl_s = 60;
+    u.client = (struct cookie_client){&cookies, address, sizeof(address)};
+    cookie_write_option(&u.client, sent + 4, option);
+    for (int i = 0; i < 3; i++) {
+        size_t len = upstreams_query("web.service.local", DNS_A, 1232, packet);
+        len = forward_add_option(packet, len, sizeof(packet), sent, sizeof(sent));
+        len = upstreams_ask_packet(&u, "web.service.local", packet, len, i == 2, 1);
+        assert_int_equal(len == 0, i == 0);
+        upstreams_run(&u, 100);
+        const uint8_t *answer = len == 0 ? u.reply : packet;
+        assert_memory_equal(answer + (len == 0 ? u.reply_len : len) - sizeof(option), option, sizeof(option));
+    }
+}
+
+/* ── clusters that are gone ── */
+
+static void a_cluster_that_is_silent_costs_a_second_once(void **state)
+{
+    begin();
+    u.servers[0].is_silent = true;
+    u.servers[1].ttl_s = 60;
+    ask("one.service.local");
+    upstreams_run(&u, 1200);
+    upstreams_expect(&u, "0 a\n400 a\n984 b\n1004 one.service.local NOERROR\n");
+    ask("two.service.local");
+    upstreams_run(&u, 100);
+    upstreams_expect(&u, "1200 b\n1220 two.service.local NOERROR\n");
+}
+
+static void a_cluster_that_is_back_is_found_without_anybody_waiting(void **state)
+{
+    begin();
+    u.servers[0].is_silent = true;
+    u.servers[1].ttl_s = 60;
+    ask("one.service.local");
+    upstreams_run(&u, 5000);
+    u.servers[0] = (struct upstream){.delay_ms = 20, .ttl_s = 60};
+    buf_reset(&u.log);
+    ask("two.service.local");
+    upstreams_run(&u, 1000);
+    upstreams_expect(&u, "5000 a\n5000 b\n5020 two.service.local NOERROR\n");
+    ask("three.service.local");
+    upstreams_run(&u, 1000);
+    upstreams_expect(&u, "6000 a\n6020 three.service.local NOERROR\n");
+}
+
+/* Nobody has asked since, so nobody knows that it is back. */
+static void a_cluster_that_was_silent_long_ago_is_waited_for(void **state)
+{
+    begin();
+    u.servers[0].is_silent = u.servers[1].is_silent = true;
+    ask("one.service.local");
+    upstreams_run(&u, 3000);
+    ask("two.service.local");
+    upstreams_run(&u, 57000);
+    u.servers[0] = (struct upstream){.delay_ms = 20, .ttl_s = 60};
+    buf_reset(&u.log);
+    ask("three.service.local");
+    upstreams_run(&u, 1000);
+    upstreams_expect(&u, "60000 a\n60020 three.service.local NOERROR\n");
+}
+
+static void an_old_answer_is_nobodys(void **state)
+{
+    begin();
+    u.o.stale_ms = 86400000;
+    forward_configure(u.forward, &u.o, u.now_ms);
+    u.servers[0].ttl_s = 5;
+    u.servers[1].ttl_s = 5;
+    ask("web.service.local");
+    upstreams_run(&u, 6000);
+    u.servers[0].is_closed = true;
+    for (int i = 0; i < 2; i++) { /* the second one finds it in the cache */
+        ask("web.service.local");
+        upstreams_run(&u, 100);
+        expect_reply("answered by dc3.service.local");
+    }
+    u.elsewhere = NULL;
+    assert_true(ask("web.dc2.service.local") > 0);
+    expect_reply("EDE: 3"); /* who wants this cluster and no other has it */
+}
+
+static void if_nobody_has_anybody_the_answer_is_our_own(void **state)
+{
+    begin();
+    u.servers[0].is_closed = u.servers[1].is_silent = true;
+    assert_int_equal(ask("web.service.local"), 0);
+    upstreams_run(&u, 3000);
+    expect_reply("nobody there either: dc2.service.local (no answer) dc3.service.local (no answer)");
+    assert_int_equal(wire_get16(u.reply + 2), DNS_QR | DNS_AA | DNS_RD | DNS_RA | DNS_NXDOMAIN);
+    assert_int_equal(u.n_replies, 1);
+    buf_reset(&u.log);
+    assert_true(ask("web.service.local") > 0); /* at once, though others are asked whether they are back */
+    expect_reply("nobody there either: dc2.service.local (no answer) dc3.service.local (no answer)");
+    assert_non_null(strstr(buf_cstr(&u.log), "own"));
+}
+
+/* A firewall often lets only UDP through. Else a question a second over TCP would turn the cluster off for
+ * everybody. */
+static void a_cluster_without_tcp_is_there_for_all_others(void **state)
+{
+    uint8_t packet[DNS_UDP_MAX];
+    begin();
+    u.servers[0] = (struct upstream){.delay_ms = 1, .ttl_s = 60, .has_no_tcp = true};
+    forget(&u.servers[1]);
+    for (int i = 0; i < 20; i++) {
+        char name[] = {(char)('a' + i), '\0'}, service[32];
+        snprintf(service, sizeof(service), "%s.service.local", name);
+        upstreams_ask_packet(&u, service, packet, upstreams_query(service, DNS_A, 1232, packet), true, 1);
+        upstreams_run(&u, 100);
+        ask(service);
+        upstreams_run(&u, 10);
+        expect_reply("answered by dc2.service.local");
+    }
+    u.servers[0].is_silent = true; /* the firewall drops it */
+    for (int i = 0; i < 4; i++) {
+        upstreams_ask_packet(&u, "tcp.service.local", packet, upstreams_query("tcp.service.local", DNS_A, 1232, packet),
+                             true, 1);
+        upstreams_run(&u, 2100);
+    }
+    u.servers[0].is_silent = false;
+    ask("udp.service.local");
+    upstreams_run(&u, 10);
+    expect_reply("answered by dc2.service.local");
+}
+
+/* ── turns ── */
+
+static void put_rr(struct wire_writer *w, uint16_t type, const char *rdata, uint16_t len)
+{
+    wire_write_u16(w, type);
+    wire_write_u16(w, DNS_IN);
+    wire_write_u32(w, 60);
+    wire_write_u16(w, len);
+    wire_write(w, rdata, len);
+}
+
+/* Writes an answer of addresses or SRV records that end with 1, 2, and so on, with that weight. */
+static size_t turns_answer(uint16_t type, const uint16_t *priorities, uint16_t n, uint8_t out[512])
+{
+    struct wire_writer w = wire_writer(out, 512);
+    wire_write(&w, "\0\0\x84\0\0\1\0\0\0\0\0\0\1x\0", 15);
+    wire_write_u16(&w, type);
+    wire_write_u16(&w, DNS_IN);
+    for (uint8_t i = 0; i < n; i++) {
+        const char srv[] = {0, (char)priorities[i], 0, (char)i, 0, 80, 1, (char)('a' + i), 0},
+                   a[] = {10, 0, 0, (char)i};
+        wire_write_u16(&w, 0xc00c);
+        put_rr(&w, type, type == DNS_SRV ? srv : a, type == DNS_SRV ? sizeof(srv) : sizeof(a));
+    }
+    wire_put16(out + 6, n);
+    return (size_t)(w.at - out);
+}
+
+static void instances_there_take_turns(void **state)
+{
+    static const uint16_t priorities[] = {1, 1, 1, 2};
+    upstreams_init(&u, 1, 4);
+    uint8_t packet[512];
+    unsigned firsts[4] = {0}, heavy[4] = {0};
+    for (uint64_t seed = 0; seed < 6000; seed++) {
+        size_t len = turns_answer(DNS_A, priorities, 4, packet);
+        forward_rename_turn(packet, len, seed);
+        firsts[packet[34]]++;
+        assert_int_equal(packet[50], (packet[34] + 1) % 4);
+        len = turns_answer(DNS_SRV, priorities, 4, packet);
+        forward_rename_turn(packet, len, seed);
+        heavy[packet[34]]++;
+        assert_int_equal(packet[len - 6], 3); /* of another priority */
+    }
+    for (size_t i = 0; i < 4; i++) {
+        assert_in_range(firsts[i], 1350, 1650);
+        assert_in_range(heavy[i] + 100, i < 3 ? 1000 * (i + 1) : 100, i < 3 ? 1000 * (i + 1) + 200 : 100);
+    }
+}
+
+/* ── who waits ── */
+
+static void who_goes_away_takes_the_question_along(void **state)
+{
+    begin();
+    forget(&u.servers[0]);
+    ask("web.service.local");
+    upstreams_run(&u, 25); /* with the second cluster */
+    forward_forget(u.forward, 0);
+    assert_true(forward_is_idle(u.forward));
+    assert_int_equal(forward_next_ms(u.forward), UINT64_MAX);
+}
+
+/* Else a denial would be kept for seconds, though nobody has said so. */
+static void who_comes_at_the_wrong_moment_asks_again_by_tcp(void **state)
+{
+    begin();
+    u.servers[0].ttl_s = 60;
+    ask("web.service.local");
+    upstreams_run(&u, 5);
+    struct forward_route dc2 = u.o.routes[1]; /* a reload gives the clusters other numbers */
+    u.o.routes[1] = u.o.routes[2];
+    u.o.routes[2] = dc2;
+    u.o.routes[1].number = 2;
+    u.o.routes[2].number = 3;
+    u.o.cache_bytes = 0;
+    forward_configure(u.forward, &u.o, u.now_ms);
+    upstreams_run(&u, 100);
+    upstreams_expect(&u, "0 a\n5 a\n25 web.service.local NOERROR truncated\n");
+    forget(&u.servers[0]);
+    forget(&u.servers[1]);
+    u.has_no_own = true; /* somebody has just been registered here */
+    ask("new.service.local");
+    upstreams_run(&u, 100);
+    upstreams_expect(&u, "105 b\n125 a\n145 own\n145 new.service.local NOERROR truncated\n");
+}
+
+/* ── names ── */
+
+/* SRV records as another server may write them: with pointers wherever names end alike. */
+static size_t srv_answer(uint8_t out[512])
+{
+    struct wire_writer w = wire_writer(out, 512);
+    wire_write(&w, "\0\0\x84\0\0\1\0\2\0\1\0\1\3weB\7service\5local\0\0\x21\0\1", 12 + 19 + 4);
+    wire_write_u16(&w, 0xc00c);
+    put_rr(&w, DNS_SRV, "\0\1\0\1\0\x50\2a1\xc0\x0c", 11);
+    wire_write_u16(&w, 0xc00c);
+    put_rr(&w, DNS_SRV, "\0\1\0\1\0\x50\3www\7example\0", 19);
+    wire_write_u16(&w, 0xc010); /* service.local */
+    put_rr(&w, DNS_SOA, "\2ns\xc0\x10\0\0\0\0\1\0\0\0\2\0\0\0\3\0\0\0\4\0\0\0\5", 26);
+    wire_write_u16(&w, 0xc000 | (35 + 12 + 6)); /* the target */
+    put_rr(&w, DNS_A, "\12\0\0\1", 4);
+    return (size_t)(w.at - out);
+}
+
+static void names_there_become_names_here(void **state)
+{
+    upstreams_init(&u, 1, 4);
+    uint8_t packet[512];
+    struct dns_name there = name_of("service.local"), here = name_of("dc2.service.local");
+    struct forward_renaming r = {.from = &there, .to = &here, .ttl_max_s = 60};
+    size_t len = srv_answer(packet);
+    u.reply_len = forward_rename(&r, packet, len, u.reply, sizeof(u.reply));
+    expect_reply("weB.dc2.service.local.\t60\tIN\tSRV\t1 1 80 a1.weB.dc2.service.local.");
+    expect_reply("weB.dc2.service.local.\t60\tIN\tSRV\t1 1 80 www.example.");
+    expect_reply("dc2.service.local.\t60\tIN\tSOA\tns.dc2.service.local. . 1 2 3 4 5");
+    expect_reply("a1.weB.dc2.service.local.\t60\tIN\tA\t10.0.0.1");
+    /* and one name of them back again */
+    struct dns_name from = name_of("web.dc2.service.local"), to = name_of("web.service.local");
+    r = (struct forward_renaming){.from = &from, .to = &to, .is_whole = true, .ttl_max_s = 5};
+    uint8_t copy[512];
+    memcpy(copy, u.reply, u.reply_len);
+    u.reply_len = forward_rename(&r, copy, u.reply_len, u.reply, sizeof(u.reply));
+    expect_reply("web.service.local.\t5\tIN\tSRV\t1 1 80 a1.weB.dc2.service.local.");
+    expect_reply("a1.weB.dc2.service.local.\t5\tIN\tA\t10.0.0.1");
+    for (size_t cut = 0; cut < len; cut++)
+        assert_int_equal(forward_rename(&r, packet, cut, u.reply, sizeof(u.reply)), 0);
+}
+
+static void what_has_no_room_is_left_out(void **state)
+{
+    upstreams_init(&u, 1, 4);
+    uint8_t packet[512];
+    struct dns_name there = name_of("service.local"), here = name_of("dc2.service.local");
+    struct forward_renaming r = {.from = &there, .to = &here, .ttl_max_s = 60};
+    size_t len = srv_answer(packet), all = forward_rename(&r, packet, len, u.reply, sizeof(u.reply));
+    for (size_t cap = 0; cap <= all; cap++) {
+        size_t n = forward_rename(&r, packet, len, u.reply, cap);
+        assert_true(n <= cap && n >= (cap < 39 ? 0 : 39));
+        bool is_cut = n > 0 && wire_get16(u.reply + 6) < 2;
+        assert_int_equal(n > 0 && (u.reply[2] & DNS_TC >> 8) != 0, is_cut);
+    }
+    /* the address needs no TC: who wants it asks */
+    assert_true(forward_rename(&r, packet, len, u.reply, all - 1) > 0);
+    assert_int_equal(wire_get16(u.reply + 6), 2);
+    assert_int_equal(wire_get16(u.reply + 10), 0);
+    r.is_tcp = true;
+    assert_int_equal(forward_rename(&r, packet, len, u.reply, 60), 39);
+    assert_int_equal(u.reply[2] & DNS_TC >> 8, 0);
+}
+
+static void pointers_that_lead_nowhere_end(void **state)
+{
+    /* itself, behind, a loop, none */
+    static const char *const owners[] = {"\xc0\x1f", "\xc0\xff", "\1a\xc0\x1f", "\x80\0"};
+    upstreams_init(&u, 1, 4);
+    uint8_t packet[512];
+    struct dns_name there = name_of("service.local"), here = name_of("dc2.service.local");
+    const struct forward_renaming r = {.from = &there, .to = &here, .ttl_max_s = 60};
+    for (size_t i = 0; i < 4; i++) {
+        struct wire_writer w = wire_writer(packet, sizeof(packet));
+        wire_write(&w, "\0\0\x84\0\0\1\0\1\0\0\0\0\1x\7service\5local\0\0\1\0\1", 12 + 17 + 4);
+        packet[DNS_HEADER_LEN + 17 + 4] = 0;
+        wire_write(&w, owners[i], i == 2 ? 4 : 2);
+        put_rr(&w, DNS_A, "\12\0\0\1", 4);
+        packet[33 + (i == 2 ? 3 : 1)] = i == 3 ? 0 : i == 1 ? 0xff : 33;
+        assert_int_equal(forward_rename(&r, packet, (size_t)(w.at - packet), u.reply, sizeof(u.reply)), 0);
+    }
+}
+
+/* Else an answer of 64 KB could cost a worker a tenth of a second, each time that it is given. */
+static void a_long_chain_of_pointers_is_no_name(void **state)
+{
+    upstreams_init(&u, 1, 4);
+    uint8_t packet[1024];
+    struct dns_name there = name_of("service.local"), here = name_of("dc2.service.local");
+    const struct forward_renaming r = {.from = &there, .to = &here, .ttl_max_s = 60};
+    for (uint16_t n = 100; n <= 200; n += 100) {
+        struct wire_writer w = wire_writer(packet, sizeof(packet));
+        wire_write(&w, "\0\0\x84\0\0\1\0\2\0\0\0\0\1x\0\0\1\0\1\0\xff\0\0\1\0\0\0\0", 12 + 7 + 9);
+        wire_write_u16(&w, (uint16_t)(2 * n));
+        for (uint16_t i = 0; i < n; i++) /* each to the one before it */
+            wire_write_u16(&w, 0xc000 | (i == 0 ? DNS_HEADER_LEN : 30 + 2 * (i - 1)));
+        wire_write_u16(&w, 0xc000 | (30 + 2 * (n - 1)));
+        put_rr(&w, DNS_A, "\12\0\0\1", 4);
+        u.reply_len = forward_rename(&r, packet, (size_t)(w.at - packet), u.reply, sizeof(u.reply));
+        assert_int_equal(u.reply_len > 0, n == 100);
+    }
+}
+
+static void what_cannot_be_read_is_a_failure(void **state)
+{
+    begin();
+    u.elsewhere = NULL;
+    ask("web.dc2.service.local");
+    uint8_t packet[300];
+    size_t len = u.queries[0].len;
+    memcpy(packet, u.queries[0].bytes, len);
+    packet[2] |= DNS_QR >> 8;
+    packet[7] = 1; /* an answer that is not there */
+    upstreams_forge(&u, &u.queries[0], packet, len);
+    upstreams_run(&u, 50);
+    assert_int_equal(u.n_replies, 1);
+}
+
+#define TEST(name) cmocka_unit_test_teardown(name, finish)
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        TEST(the_first_cluster_that_has_somebody_answers),
+        TEST(a_cluster_with_somebody_answers_for_all_types),
+        TEST(a_cluster_that_says_it_has_nobody_is_passed_over),
+        TEST(who_asks_without_edns_gets_none),
+        TEST(what_is_kept_belongs_to_the_name_there),
+        TEST(many_who_ask_are_one_question_for_each_cluster),
+        TEST(who_sent_a_cookie_gets_one),
+        TEST(a_cluster_that_is_silent_costs_a_second_once),
+        TEST(a_cluster_that_is_back_is_found_without_anybody_waiting),
+        TEST(a_cluster_that_was_silent_long_ago_is_waited_for),
+        TEST(an_old_answer_is_nobodys),
+        TEST(if_nobody_has_anybody_the_answer_is_our_own),
+        TEST(a_cluster_without_tcp_is_there_for_all_others),
+        TEST(instances_there_take_turns),
+        TEST(who_goes_away_takes_the_question_along),
+        TEST(who_comes_at_the_wrong_moment_asks_again_by_tcp),
+        TEST(names_there_become_names_here),
+        TEST(what_has_no_room_is_left_out),
+        TEST(pointers_that_lead_nowhere_end),
+        TEST(a_long_chain_of_pointers_is_no_name),
+        TEST(what_cannot_be_read_is_a_failure),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

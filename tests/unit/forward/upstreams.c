@@ -1,0 +1,262 @@
+#include "tests/unit/forward/upstreams.h"
+
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stdatomic.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include <cmocka.h>
+
+#include "dns/wire.h"
+#include "forward/wire.h"
+
+#define START_MS 1000000
+
+static void note(struct upstreams *u, const char *what, const char *more)
+{
+    if (!u->is_quiet)
+        buf_printf(&u->log, "%u %s%s\n", (unsigned)(u->now_ms - u->start_ms), what, more);
+}
+
+/* ── hooks ── */
+
+static bool on_open(void *arg, uint32_t path, const struct forward_server *to, bool is_tcp)
+{
+    struct upstreams *u = arg;
+    assert_false(u->paths[path].is_open);
+    u->paths[path].is_open = true;
+    u->paths[path].is_tcp = is_tcp;
+    u->paths[path].server = (uint8_t)(to->address[3] - 1);
+    u->n_opened++;
+    u->n_open++;
+    return true;
+}
+
+static void on_close(void *arg, uint32_t path)
+{
+    struct upstreams *u = arg;
+    assert_true(u->paths[path].is_open);
+    u->paths[path].is_open = false;
+    u->paths[path].serial++;
+    u->n_open--;
+}
+
+static void on_send(void *arg, uint32_t path, const uint8_t *query, size_t len)
+{
+    struct upstreams *u = arg;
+    uint8_t server = u->paths[path].server;
+    const struct upstream *s = &u->servers[server];
+    char name[2] = {(char)('a' + server)};
+    assert_true(u->paths[path].is_open && u->n_queries < UPSTREAM_SENDS && len <= sizeof(u->queries[0].bytes));
+    note(u, name, u->paths[path].is_tcp ? "+tcp" : "");
+    struct upstream_query *q = &u->queries[u->n_queries++];
+    *q = (struct upstream_query){.at_ms = s->is_silent ? UINT64_MAX : u->now_ms + s->delay_ms,
+                                 .path = path,
+                                 .serial = u->paths[path].serial,
+                                 .server = server,
+                                 .len = (uint16_t)len};
+    memcpy(q->bytes, query, len);
+}
+
+static void on_reply(void *arg, uint32_t waiter, uint8_t *packet, size_t len)
+{
+    static const char *const rcodes[16] = {"NOERROR", "FORMERR", "SERVFAIL", "NXDOMAIN", "NOTIMP", "REFUSED"};
+    struct upstreams *u = arg;
+    struct dns_name name;
+    char text[64];
+    snprintf(text, sizeof(text), "%s %s%s", waiter < 64 ? u->asked[waiter] : "?", rcodes[packet[3] & 15],
+             (packet[2] & 2) != 0 ? " truncated" : "");
+    note(u, text, "");
+    if (waiter < 64 && u->asked[waiter][0] != '\0') { /* as it was spelled */
+        assert_int_equal(dns_name_parse(u->asked[waiter], &name, NULL), 0);
+        assert_memory_equal(packet + DNS_HEADER_LEN, name.wire, name.len);
+    }
+    memcpy(u->reply, packet, len);
+    u->reply_len = len;
+    u->n_replies++;
+}
+
+static size_t on_answer(void *arg, uint8_t *packet, size_t len, size_t cap, bool is_tcp)
+{
+    const struct upstreams *u = arg;
+    note(arg, "own", "");
+    assert_int_equal(wire_get16(packet + 2) & DNS_RD, 0);
+    wire_put16(packet + 2, (uint16_t)(DNS_QR | DNS_AA | u->own_rcode));
+    return u->has_no_own ? 0 : len;
+}
+
+static uint64_t on_draw(void *arg)
+{
+    return rng_u64(&((struct upstreams *)arg)->rng);
+}
+
+/* ── world ── */
+
+void upstreams_init(struct upstreams *u, size_t n, uint32_t outstanding)
+{
+    memset(u, 0, sizeof(*u));
+    u->now_ms = u->start_ms = START_MS;
+    u->rng.state = 7;
+    buf_init(&u->log, 0);
+    for (size_t i = 0; i < UPSTREAMS; i++)
+        u->servers[i].delay_ms = 20;
+    u->o = (struct forward_options){.n_servers = n, .n_routes = 1, .timeout_ms = 4000, .tries = 4};
+    for (size_t i = 0; i < n; i++)
+        u->o.servers[i] = (struct forward_server){.address = {192, 0, 2, (uint8_t)(i + 1)}, .port = 53};
+    u->o.routes[0] = (struct forward_route){.domain = {.len = 1}, .servers = (UINT32_C(1) << n) - 1};
+    const struct forward_hooks hooks = {.arg = u,
+                                        .open = on_open,
+                                        .close = on_close,
+                                        .send = on_send,
+                                        .reply = on_reply,
+                                        .answer = on_answer,
+                                        .draw = on_draw};
+    assert_int_equal(forward_new(&hooks, outstanding, u->now_ms, &u->forward), 0);
+    forward_configure(u->forward, &u->o, u->now_ms);
+}
+
+void upstreams_fini(struct upstreams *u)
+{
+    forward_free(u->forward);
+    buf_fini(&u->log);
+}
+
+size_t upstreams_query(const char *name, uint16_t type, uint16_t udp_size, uint8_t out[512])
+{
+    struct dns_name wire;
+    assert_int_equal(dns_name_parse(name, &wire, NULL), 0);
+    struct wire_writer w = wire_writer(out, 512);
+    wire_write_u16(&w, 0x1234);
+    wire_write_u16(&w, DNS_RD);
+    wire_write_u16(&w, 1);
+    wire_write_u32(&w, 0);
+    wire_write_u16(&w, udp_size > 0);
+    wire_write(&w, wire.wire, wire.len);
+    wire_write_u16(&w, type);
+    wire_write_u16(&w, DNS_IN);
+    if (udp_size > 0) {
+        wire_write_u8(&w, 0);
+        wire_write_u16(&w, DNS_OPT);
+        wire_write_u16(&w, udp_size);
+        wire_write_u32(&w, 0);
+        wire_write_u16(&w, 0);
+    }
+    return (size_t)(w.at - out);
+}
+
+size_t upstreams_ask_packet(struct upstreams *u, const char *name, uint8_t *packet, size_t len, bool is_tcp,
+                            uint64_t client)
+{
+    uint32_t waiter = UINT32_MAX;
+    struct forward_question q = {.packet = packet,
+                                 .len = len,
+                                 .cap = DNS_UDP_MAX,
+                                 .client = client,
+                                 .is_tcp = is_tcp,
+                                 .address = u->client,
+                                 .elsewhere = u->elsewhere};
+    len = forward_ask(u->forward, &q, u->now_ms, &waiter);
+    if (len == 0 && waiter < 64)
+        snprintf(u->asked[waiter], sizeof(u->asked[0]), "%s", name);
+    return len;
+}
+
+size_t upstreams_ask(struct upstreams *u, const char *name, uint64_t client)
+{
+    uint8_t packet[DNS_UDP_MAX];
+    return upstreams_ask_packet(u, name, packet, upstreams_query(name, DNS_A, 0, packet), false, client);
+}
+
+/* ── time ── */
+
+void upstreams_forge(struct upstreams *u, const struct upstream_query *to, const uint8_t *packet, size_t len)
+{
+    static uint8_t buffer[DNS_TCP_MAX]; /* its own: the forwarder may write to it */
+    if (!u->paths[to->path].is_open || u->paths[to->path].serial != to->serial)
+        return; /* the kernel drops it */
+    memcpy(buffer, packet, len);
+    forward_receive(u->forward, to->path, buffer, len, u->now_ms);
+}
+
+static void put_record(struct wire_writer *w, uint16_t type, uint32_t ttl_s, const void *rdata, uint16_t len)
+{
+    wire_write_u16(w, 0xc00c);
+    wire_write_u16(w, type);
+    wire_write_u16(w, DNS_IN);
+    wire_write_u32(w, ttl_s);
+    wire_write_u16(w, len);
+    wire_write(w, rdata, len);
+}
+
+/* The records between the question and the query's OPT; returns the length of all. */
+static size_t put_records(const struct upstream *s, const struct upstream_query *q, uint8_t *packet)
+{
+    uint8_t soa[22] = {0};
+    size_t end = DNS_HEADER_LEN + dns_name_len(q->bytes + DNS_HEADER_LEN, q->len) + 4;
+    struct wire_writer w = wire_writer(packet + end, DNS_TCP_MAX - end);
+    uint16_t n = s->ttl_s > 0 && s->soa_minimum_s == 0 ? (uint16_t)(1 + s->n_records) : 0;
+    for (uint16_t i = 0; i < n; i++)
+        if (s->is_alias)
+            put_record(&w, DNS_CNAME, s->ttl_s, "\3cdn\7example", 13);
+        else
+            put_record(&w, DNS_A, s->ttl_s, "\12\0\0\1", 4);
+    wire_put32(soa + 18, s->soa_minimum_s);
+    if (s->soa_minimum_s > 0)
+        put_record(&w, DNS_SOA, 3600, soa, sizeof(soa));
+    wire_put16(packet + 6, n);
+    wire_put16(packet + 8, s->soa_minimum_s > 0);
+    wire_write(&w, q->bytes + end, q->len - end);
+    return (size_t)(w.at - packet);
+}
+
+static void answer(struct upstreams *u, struct upstream_query *q)
+{
+    static uint8_t packet[DNS_TCP_MAX];
+    const struct upstream *s = &u->servers[q->server];
+    q->at_ms = UINT64_MAX;
+    if (s->is_closed || (s->has_no_tcp && u->paths[q->path].is_tcp)) {
+        if (u->paths[q->path].is_open && u->paths[q->path].serial == q->serial)
+            forward_lost(u->forward, q->path, u->now_ms);
+        return;
+    }
+    memset(packet, 0, sizeof(packet));
+    memcpy(packet, q->bytes, q->len);
+    wire_put16(packet + 2, (uint16_t)(DNS_QR | wire_get16(packet + 2) | s->rcode));
+    packet[2] |= s->is_truncated ? DNS_TC >> 8 : 0;
+    size_t len = put_records(s, q, packet);
+    for (size_t i = DNS_HEADER_LEN; s->is_upper && packet[i] != 0; i++)
+        packet[i] ^= packet[i] >= 'a' && packet[i] <= 'z' ? 0x20 : 0;
+    if (s->has_nobody)
+        len = forward_add_option(packet, len, sizeof(packet), (const uint8_t *)"\0\17\0\3\0\0-", 7);
+    if (s->is_bare) {
+        memset(packet + 4, 0, DNS_HEADER_LEN - 4);
+        len = DNS_HEADER_LEN;
+    }
+    for (int i = 0; i <= s->is_double; i++)
+        upstreams_forge(u, q, packet, len + s->padding);
+}
+
+void upstreams_run(struct upstreams *u, uint64_t ms)
+{
+    for (uint64_t end_ms = u->now_ms + ms; u->now_ms < end_ms;) {
+        u->now_ms++;
+        for (size_t i = 0; i < u->n_queries; i++)
+            if (u->queries[i].at_ms <= u->now_ms)
+                answer(u, &u->queries[i]);
+        while (forward_next_ms(u->forward) <= u->now_ms)
+            forward_turn(u->forward, u->now_ms);
+    }
+}
+
+void upstreams_expect(struct upstreams *u, const char *lines)
+{
+    assert_string_equal(buf_cstr(&u->log), lines);
+    buf_reset(&u->log);
+}
+
+uint64_t upstreams_count(_Atomic const uint64_t *counter)
+{
+    return atomic_load_explicit(counter, memory_order_relaxed);
+}

@@ -1,0 +1,288 @@
+/* The parts of http/ that know no registry: targets, tokens, filters, JSON, and who waits. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include <cmocka.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "http/api/metrics.h"
+#include "http/consul/filter.h"
+#include "http/manual.h"
+#include "http/target.h"
+#include "http/tokens.h"
+#include "http/waiters.h"
+#include "tests/lib/c/source_file.h"
+
+#define COUNT(a) (sizeof(a) / sizeof((a)[0]))
+
+/* ── targets ── */
+
+static void targets_are_split_then_decoded(void **state)
+{
+    char text[] = "/v1/health/service/a%2Fb%20c?passing&tag=x%26y+z&&a=b=c";
+    struct http_target t;
+    const char *args[HTTP_ARGS_MAX];
+    assert_int_equal(http_target_parse(text, &t), 0);
+    assert_int_equal(t.n_params, 3);
+    assert_string_equal(t.params[0].name, "passing");
+    assert_string_equal(t.params[0].value, "");
+    assert_string_equal(t.params[1].value, "x&y z");
+    assert_string_equal(t.params[2].value, "b=c");
+    assert_false(http_target_fits(&t, "/v1/health/service"));
+    assert_false(http_target_fits(&t, "/v1/health/:a"
+                                      "/x"));
+    assert_true(http_target_fits(&t, "/v1/health/service/:service"));
+    assert_int_equal(http_target_args(&t, "/v1/health/service/:service", args), 0);
+    assert_string_equal(args[0], "a/b c");
+}
+
+static void the_last_argument_takes_slashes_and_others_do_not(void **state)
+{
+    char text[] = "/a/one/b/two/three";
+    struct http_target t;
+    const char *args[HTTP_ARGS_MAX];
+    assert_int_equal(http_target_parse(text, &t), 0);
+    assert_true(http_target_fits(&t, "/a/:x/b/:y"));
+    assert_false(http_target_fits(&t, "/a/:x/b"));
+    assert_int_equal(http_target_args(&t, "/a/:x/b/:y", args), 0);
+    assert_string_equal(args[0], "one");
+    assert_string_equal(args[1], "two/three");
+    char inner[] = "/a/one/b";
+    assert_int_equal(http_target_parse(inner, &t), 0);
+    assert_int_equal(http_target_args(&t, "/a/:x/b", args), 0);
+    assert_string_equal(args[0], "one");
+}
+
+static void bad_targets(void **state)
+{
+    static const char *const bad[] = {"", "x", "*", "/x?a=%", "/x?a=%0", "/x?%zz", "/x?a=%00"};
+    for (size_t i = 0; i < COUNT(bad); i++) {
+        char text[32];
+        struct http_target t;
+        snprintf(text, sizeof(text), "%s", bad[i]);
+        assert_int_equal(http_target_parse(text, &t), ERR_BADARG);
+    }
+    char many[200] = "/x?";
+    struct http_target t;
+    for (int i = 0; i <= HTTP_PARAMS_MAX; i++)
+        strcat(many, "a=1&");
+    assert_int_equal(http_target_parse(many, &t), ERR_LIMIT);
+    char path[] = "/x/%00";
+    const char *args[HTTP_ARGS_MAX];
+    assert_int_equal(http_target_parse(path, &t), 0);
+    assert_int_equal(http_target_args(&t, "/x/:y", args), ERR_BADARG);
+}
+
+/* ── tokens ── */
+
+static void a_token_has_the_rights_of_its_line(void **state)
+{
+    static const char text[] =
+        "# comment\n\nadmin 3f0e7a6c write=*\r\n  ci\t12345678 read=* write=web,API_*  # more\nall - read=web";
+    struct http_tokens *t;
+    struct err e;
+    assert_int_equal(http_tokens_parse(text, strlen(text), "f", &t, &e), 0);
+    const struct http_token *ci = http_tokens_find(t, "12345678"), *all = http_tokens_find(t, NULL);
+    assert_null(http_tokens_find(t, "12345679"));
+    assert_null(http_tokens_find(t, "1234567"));
+    assert_true(http_token_may(http_tokens_find(t, "3f0e7a6c"), RIGHT_WRITE, "anything"));
+    assert_true(http_token_may(ci, RIGHT_WRITE, "Web") && http_token_may(ci, RIGHT_WRITE, "api-v2"));
+    assert_false(http_token_may(ci, RIGHT_WRITE, "webs"));
+    assert_true(http_token_may(ci, RIGHT_READ, "webs"));
+    assert_true(http_token_may(all, RIGHT_READ, "web"));
+    assert_false(http_token_may(all, RIGHT_WRITE, "web") || http_token_may(all, RIGHT_READ, "db"));
+    http_tokens_free(t);
+}
+
+static void wrong_lines_are_named(void **state)
+{
+    static const struct {
+        const char *text, *why;
+    } rows[] = {
+        {"a 12345678\n", "f:1: NAME TOKEN"},
+        {"\na 1234567 read=*\n", "f:2: a token has 8 to 255"},
+        {"a 12345678 reads=*\n", "f:1: read=SERVICES or write=SERVICES is expected: \"reads=*\""},
+        {"a 12345678 read=a*b\n", "f:1: a service, or its beginning and '*', is expected: \"a*b\""},
+        {"a 12345678 read=\n", "f:1: a service, or"},
+        {"a 12345678 read=*\nb 12345678 read=*\n", "f:2: this token is there already, of: \"a\""},
+        {"a 12345678 read=* write=* read=x more\n", "f:1: NAME TOKEN"},
+        {"# nothing\n", "f: there is no token in it"},
+    };
+    for (size_t i = 0; i < COUNT(rows); i++) {
+        struct http_tokens *t;
+        struct err e = {.text = ""};
+        assert_int_equal(http_tokens_parse(rows[i].text, strlen(rows[i].text), "f", &t, &e), ERR_BADARG);
+        if (strncmp(e.text, rows[i].why, strlen(rows[i].why)) != 0)
+            fail_msg("%s: %s", rows[i].text, e.text);
+    }
+}
+
+/* ── filters ── */
+
+static bool fits(const char *filter, const char *element)
+{
+    struct buf out;
+    buf_init(&out, 0);
+    struct json j = json_begin(&out, false);
+    json_open(&j, NULL, '[');
+    struct http_mark mark = http_filter_mark(&j);
+    json_raw(&j, NULL, element, strlen(element));
+    http_filter_apply(filter, &j, &mark);
+    json_close(&j, ']');
+    bool is = out.len > 2;
+    buf_fini(&out);
+    return is;
+}
+
+static void filters_decide(void **state)
+{
+    static const char element[] =
+        "{\"Service\":{\"Name\":\"web\",\"Port\":80,\"Tags\":[\"v1\",\"a b\"],\"Meta\":{\"x.y\":\"1\"}},"
+        "\"Output\":\"\",\"Is\":true}";
+    static const char *const yes[] = {"",
+                                      "Service.Name == web",
+                                      "Service.Name==\"web\"",
+                                      "Service.Port == 80",
+                                      "\"v1\" in Service.Tags",
+                                      "v1 in Service.Tags",
+                                      "Service.Tags contains `a b`",
+                                      "Service.Meta[\"x.y\"] == 1",
+                                      "Output is empty",
+                                      "Service.Tags is not empty",
+                                      "Service.Name != api and Is == true",
+                                      "not Service.Name == api",
+                                      "Service.Name == api or (Service.Port == 80 and v2 not in Service.Tags)",
+                                      "\"x.y\" in Service.Meta",
+                                      "Service.Name contains \"we\"",
+                                      "Nothing is empty",
+                                      "Service.Tags not contains v9"};
+    static const char *const no[] = {
+        "Service.Name == we",        "v2 in Service.Tags",  "Service.Name == web and Service.Port == 81",
+        "not (Service.Name == web)", "Output is not empty", "Nothing == web"};
+    static const char *const wrong[] = {"a",           "a ==",      "(a == b", "a == b c", "a == b and", "\"x\" == a",
+                                        "a matches b", "a is full", "\"a",     "not",      "a = b"};
+    struct err e;
+    for (size_t i = 0; i < COUNT(yes); i++)
+        if (http_filter_check(yes[i], &e) != 0 || !fits(yes[i], element))
+            fail_msg("%s", yes[i]);
+    for (size_t i = 0; i < COUNT(no); i++)
+        if (http_filter_check(no[i], &e) != 0 || fits(no[i], element))
+            fail_msg("%s", no[i]);
+    for (size_t i = 0; i < COUNT(wrong); i++)
+        if (http_filter_check(wrong[i], &e) != ERR_BADARG)
+            fail_msg("%s", wrong[i]);
+}
+
+static void deep_and_long_filters_are_refused(void **state)
+{
+    char text[4000] = "", long_one[1100] = "a is empty";
+    struct err e;
+    for (int i = 0; i < 400; i++)
+        strcat(text, i % 2 == 0 ? "(" : "not ");
+    assert_int_equal(http_filter_check(text, &e), ERR_BADARG);
+    while (strlen(long_one) <= 1024) {
+        assert_int_equal(http_filter_check(long_one, &e), 0);
+        strcat(long_one, " or a is empty");
+    }
+    assert_int_equal(http_filter_check(long_one, &e), ERR_BADARG);
+}
+
+/* ── JSON ── */
+
+static void json_compact_and_pretty(void **state)
+{
+    static const char *const want[] = {
+        "{\"a\":[1,\"x\\\"\"],\"b\":{},\"k\\n\":null,\"c\":true}",
+        "{\n    \"a\": [\n        1,\n        \"x\\\"\"\n    ],\n    \"b\": {},\n    \"k\\n\": "
+        "null,\n    \"c\": true\n}"};
+    for (int is_pretty = 0; is_pretty < 2; is_pretty++) {
+        struct buf out;
+        buf_init(&out, 0);
+        struct json j = json_begin(&out, is_pretty);
+        json_open(&j, NULL, '{');
+        json_open(&j, "a", '[');
+        json_int(&j, NULL, 1);
+        json_text(&j, NULL, "x\"");
+        json_close(&j, ']');
+        json_open(&j, "b", '{');
+        json_close(&j, '}');
+        json_text_named(&j, "k\n", NULL);
+        json_bool(&j, "c", true);
+        json_close(&j, '}');
+        assert_string_equal(buf_cstr(&out), want[is_pretty]);
+        buf_fini(&out);
+    }
+}
+
+/* ── waiting ── */
+
+static void a_change_wakes_its_own(void **state)
+{
+    struct http_waiters w;
+    struct http_waiter web, api, catalog, all;
+    struct http_waiter *const each[] = {&web, &api, &catalog, &all};
+    const struct http_wait waits[] = {
+        {TOPIC_SERVICE, "web", 5000}, {TOPIC_SERVICE, "api", 2000}, {TOPIC_CATALOG, "", 9000}, {TOPIC_ALL, "", 9000}};
+    assert_int_equal(http_waiters_init(&w, 1, 1000), 0);
+    for (size_t i = 0; i < COUNT(each); i++) {
+        http_waiter_init(each[i]);
+        assert_int_equal(http_waiters_add(&w, each[i], &waits[i]), 0);
+    }
+    assert_null(http_waiters_next(&w, 1000));
+    http_waiters_changed(&w, "web", false);
+    assert_int_equal(http_waiters_next_ms(&w), 0);
+    assert_ptr_equal(http_waiters_next(&w, 1000), &web);
+    assert_ptr_equal(http_waiters_next(&w, 1000), &all);
+    assert_false(web.is_over || all.is_over);
+    assert_null(http_waiters_next(&w, 1000));
+    assert_ptr_equal(http_waiters_next(&w, 2010), &api);
+    assert_true(api.is_over);
+    http_waiters_changed(&w, "nobody", true);
+    http_waiters_remove(&w, &catalog); /* it was woken, and goes */
+    assert_null(http_waiters_next(&w, 2010));
+    http_waiters_remove(&w, &catalog);
+    assert_int_equal(w.n, 0);
+    http_waiters_fini(&w);
+}
+
+/* ── the manual ── */
+
+static void the_manual_has_every_path_and_metric(void **state)
+{
+    struct buf page, wanted;
+    buf_init(&page, 0);
+    buf_init(&wanted, 0);
+    source_file_read("man/rollcall-http.7", &page);
+    buf_puts(&wanted, ".\\\" paths begin\n");
+    http_write_man(&wanted);
+    buf_puts(&wanted, ".\\\" paths end\n");
+    bool has_paths = strstr(buf_cstr(&page), buf_cstr(&wanted)) != NULL;
+    buf_reset(&wanted);
+    buf_puts(&wanted, ".\\\" metrics begin\n");
+    figures_write_man(&wanted);
+    buf_puts(&wanted, ".\\\" metrics end\n");
+    if (!has_paths || strstr(buf_cstr(&page), buf_cstr(&wanted)) == NULL)
+        fail_msg("man/rollcall-http.7 is not what the tables say: run `make documents`");
+    buf_fini(&page);
+    buf_fini(&wanted);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(targets_are_split_then_decoded),
+        cmocka_unit_test(the_last_argument_takes_slashes_and_others_do_not),
+        cmocka_unit_test(bad_targets),
+        cmocka_unit_test(a_token_has_the_rights_of_its_line),
+        cmocka_unit_test(wrong_lines_are_named),
+        cmocka_unit_test(filters_decide),
+        cmocka_unit_test(deep_and_long_filters_are_refused),
+        cmocka_unit_test(json_compact_and_pretty),
+        cmocka_unit_test(a_change_wakes_its_own),
+        cmocka_unit_test(the_manual_has_every_path_and_metric),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

@@ -1,0 +1,195 @@
+/* Connections, without a thread beside them: what happens between a question and its answer is up to the test. */
+#include <errno.h>
+#include <netinet/in.h>
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+#include <cmocka.h>
+
+#include "dns/wire.h"
+#include "nameserver/tcp_private.h"
+#include "tests/lib/c/scene.h"
+
+#define LARGE 60000 /* a forwarded answer */
+
+struct fixture {
+    struct scene scene;
+    struct ev_loop *loop;
+    struct forwarder *forwarder;
+    struct acl acl;
+    struct acl_outside outside;
+    struct io_counters counters;
+    struct tcp *tcp;
+    int listener, client;
+    uint8_t answer[DNS_TCP_MAX];
+};
+
+static const struct tcp_options options = {.idle_ms = 3600000, .clients = 10, .clients_per_address = 10};
+
+static int setup(void **state)
+{
+    struct sockaddr_in at = {.sin_family = AF_INET, .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
+    socklen_t len = sizeof(at);
+    struct fixture *f = calloc(1, sizeof(*f));
+    scene_init(&f->scene, &(struct scene_options){0});
+    scene_add(&f->scene, "web", &(struct scene_instance){.id = "a", .address = "10.0.0.1"});
+    assert_int_equal(scene_flush(&f->scene), 0);
+    f->loop = ev_loop_new(0);
+    f->acl.is_for_all = true;
+    assert_int_equal(forwarder_new(f->loop, answers_reader(f->scene.answers, 0), 8, 1, &f->forwarder), 0);
+    const struct tcp_parts parts = {.loop = f->loop,
+                                    .reader = answers_reader(f->scene.answers, 0),
+                                    .acl = &f->acl,
+                                    .outside = &f->outside,
+                                    .forwarder = f->forwarder,
+                                    .counters = &f->counters};
+    assert_int_equal(tcp_new(&parts, &options, 1, &f->tcp), 0);
+    f->listener = socket(AF_INET, SOCK_STREAM | SOCK_NONBLOCK, 0);
+    assert_int_equal(bind(f->listener, (struct sockaddr *)&at, len), 0);
+    assert_int_equal(listen(f->listener, 10), 0);
+    assert_int_equal(getsockname(f->listener, (struct sockaddr *)&at, &len), 0);
+    assert_int_equal(tcp_listen(f->tcp, f->listener), 0);
+    f->client = socket(AF_INET, SOCK_STREAM, 0);
+    assert_int_equal(connect(f->client, (struct sockaddr *)&at, len), 0);
+    *state = f;
+    return 0;
+}
+
+static int teardown(void **state)
+{
+    struct fixture *f = *state;
+    tcp_free(f->tcp);
+    forwarder_free(f->forwarder);
+    ev_loop_destroy(f->loop);
+    scene_fini(&f->scene);
+    close(f->listener);
+    close(f->client);
+    free(f);
+    return 0;
+}
+
+static void ask(struct fixture *f, const char *name)
+{
+    uint8_t frame[2 + 512];
+    size_t len = scene_query(frame + 2, &(struct scene_query){.name = name, .type = DNS_A});
+    wire_put16(frame, (uint16_t)len);
+    assert_int_equal(send(f->client, frame, 2 + len, 0), 2 + len);
+}
+
+/* The server's end, once `n` questions have waited. */
+static struct tcp_conn *until_parked(struct fixture *f, uint64_t n)
+{
+    while (counter_get(&f->counters.tcp_parked) < n)
+        ev_run(f->loop, EVRUN_ONCE);
+    return CONTAINER_OF(f->tcp->idle.next, struct tcp_conn, link);
+}
+
+/* What the control thread does for those that wait. */
+static void build(struct fixture *f)
+{
+    assert_int_equal(scene_flush(&f->scene), 0);
+    tcp_resume(f->tcp);
+}
+
+/* False: the server has closed. */
+static bool take(struct fixture *f, uint8_t *to, size_t len)
+{
+    for (size_t at = 0; at < len;) {
+        ev_run(f->loop, EVRUN_NOWAIT);
+        ssize_t n = recv(f->client, to + at, len - at, MSG_DONTWAIT);
+        if (n == 0)
+            return false;
+        assert_true(n > 0 || errno == EAGAIN);
+        at += n > 0 ? (size_t)n : 0;
+    }
+    return true;
+}
+
+/* The next answer's length, 0: the server has closed. */
+static size_t receive(struct fixture *f)
+{
+    uint8_t head[2];
+    if (!take(f, head, sizeof(head)))
+        return 0;
+    assert_true(take(f, f->answer, wire_get16(head)));
+    return wire_get16(head);
+}
+
+static void assert_found(struct fixture *f)
+{
+    assert_true(receive(f) > 0);
+    assert_int_equal(scene_header(f->answer).flags & DNS_RCODE_MASK, DNS_NOERROR);
+    assert_int_equal(scene_header(f->answer).an, 1);
+}
+
+/* Its name is not built yet when it is asked anew: it is no name that does not exist. */
+static void forwarded_answers_that_are_not_taken_come_before_a_name_is_built(void **state)
+{
+    static uint8_t large[LARGE];
+    struct fixture *f = *state;
+    size_t n = 0;
+    ask(f, "a.web.service.local");
+    struct tcp_conn *c = until_parked(f, 1);
+    for (; c->out == NULL; n++)
+        c->asker.answer(&c->asker, large, sizeof(large));
+    while (n-- > 0)
+        assert_int_equal(receive(f), sizeof(large));
+    assert_int_equal(counter_get(&f->counters.tcp_parked), 2);
+    build(f);
+    assert_found(f);
+}
+
+/* One that is to end after its next questions, as before a successor. */
+static void a_connection_ends_after_what_waits(void **state)
+{
+    struct fixture *f = *state;
+    uint8_t forwarded[100] = {0};
+    f->tcp->is_finishing = true;
+    ask(f, "nobody.service.local");
+    ask(f, "a.web.service.local");
+    struct tcp_conn *c = until_parked(f, 1);
+    c->asker.answer(&c->asker, forwarded, sizeof(forwarded));
+    assert_true(receive(f) > 0);
+    assert_int_equal(receive(f), sizeof(forwarded));
+    build(f);
+    assert_found(f);
+    assert_int_equal(receive(f), 0);
+}
+
+static void who_does_not_read_holds_little(void **state)
+{
+    struct fixture *f = *state;
+    uint8_t frames[100 * 64];
+    size_t len = 2 + scene_query(frames + 2, &(struct scene_query){.name = "nobody.service.local", .type = DNS_A});
+    wire_put16(frames, (uint16_t)(len - 2));
+    for (size_t i = 1; i < 100; i++)
+        memcpy(frames + i * len, frames, len);
+    while (f->counters.tcp_open == 0)
+        ev_run(f->loop, EVRUN_ONCE);
+    const struct tcp_conn *c = CONTAINER_OF(f->tcp->idle.next, struct tcp_conn, link);
+    size_t sent = 0;
+    for (ssize_t n = 1; n > 0 || c->out == NULL; sent += n > 0 ? (size_t)n : 0) {
+        ev_run(f->loop, EVRUN_NOWAIT);
+        n = send(f->client, frames + sent % len, 99 * len, MSG_DONTWAIT);
+    }
+    assert_in_range(c->in_len + c->out_len, 1, 3 * TCP_TURN);
+    uint64_t answered = counter_get(&f->counters.tcp_queries);
+    assert_in_range(answered * receive(f), 1, 1 << 20);
+    for (size_t i = 1; i < sent / len; i++)
+        assert_true(receive(f) > 0);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test_setup_teardown(forwarded_answers_that_are_not_taken_come_before_a_name_is_built, setup,
+                                        teardown),
+        cmocka_unit_test_setup_teardown(a_connection_ends_after_what_waits, setup, teardown),
+        cmocka_unit_test_setup_teardown(who_does_not_read_holds_little, setup, teardown),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

@@ -1,0 +1,141 @@
+/* Networks and who is in them; the name servers of files like resolv.conf. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+#include <arpa/inet.h>
+#include <cmocka.h>
+
+#include "net/acl.h"
+#include "net/netconf.h"
+
+static struct config_network network(const char *address, uint8_t prefix_len)
+{
+    struct config_network n = {.is_v6 = strchr(address, ':') != NULL, .prefix_len = prefix_len};
+    assert_int_equal(inet_pton(n.is_v6 ? AF_INET6 : AF_INET, address, n.address), 1);
+    return n;
+}
+
+static struct sockaddr_storage peer(const char *address)
+{
+    struct sockaddr_storage s = {.ss_family = strchr(address, ':') != NULL ? AF_INET6 : AF_INET};
+    void *to = s.ss_family == AF_INET6 ? (void *)&((struct sockaddr_in6 *)&s)->sin6_addr
+                                       : (void *)&((struct sockaddr_in *)&s)->sin_addr;
+    assert_int_equal(inet_pton(s.ss_family, address, to), 1);
+    return s;
+}
+
+static bool is_in(const char *from, uint8_t prefix_len, const char *address)
+{
+    struct config_network n = network(from, prefix_len);
+    struct sockaddr_storage s = peer(address);
+    static struct acl a;
+    acl_init(&a);
+    assert_true(acl_add(&a, &n));
+    return acl_permits(&a, &s);
+}
+
+static void networks(void **state)
+{
+    assert_true(is_in("10.0.0.0", 8, "10.255.0.1"));
+    assert_false(is_in("10.0.0.0", 8, "11.0.0.0"));
+    assert_true(is_in("10.0.0.0", 8, "::ffff:10.1.2.3"));
+    assert_false(is_in("10.0.0.0", 8, "::ffff:11.1.2.3"));
+    assert_false(is_in("10.0.0.0", 8, "a00::1"));
+    assert_true(is_in("192.0.2.128", 25, "192.0.2.255"));
+    assert_false(is_in("192.0.2.128", 25, "192.0.2.127"));
+    assert_true(is_in("198.51.100.7", 32, "198.51.100.7"));
+    assert_false(is_in("198.51.100.7", 32, "198.51.100.6"));
+    assert_true(is_in("2001:db8::", 33, "2001:db8:7fff::1"));
+    assert_false(is_in("2001:db8::", 33, "2001:db8:8000::1"));
+    assert_true(is_in("2001:db8::1", 128, "2001:db8::1"));
+    assert_false(is_in("2001:db8::1", 128, "2001:db8::2"));
+    assert_true(is_in("0.0.0.0", 0, "255.255.255.255"));
+    assert_false(is_in("0.0.0.0", 0, "2001:db8::1"));
+    assert_true(is_in("::", 0, "2001:db8::1"));
+    assert_false(is_in("::", 0, "10.0.0.1"));
+}
+
+static void nobody_is_permitted_until_somebody_is(void **state)
+{
+    static struct acl a;
+    struct sockaddr_storage s = peer("127.0.0.1");
+    acl_init(&a);
+    assert_false(acl_permits(&a, &s));
+    a.is_for_all = true;
+    assert_true(acl_permits(&a, &s));
+}
+
+static void a_network_counts_once_and_there_is_an_end(void **state)
+{
+    static struct acl a;
+    acl_init(&a);
+    for (unsigned i = 0; i < 2 * ACL_MAX; i++) {
+        struct config_network n = network("10.0.0.0", 24);
+        n.address[2] = (uint8_t)(i / 2);
+        assert_true(acl_add(&a, &n));
+    }
+    struct config_network n = network("192.0.2.0", 24);
+    assert_false(acl_add(&a, &n));
+}
+
+static void outside_questions_are_for_some(void **state)
+{
+    static struct acl_outside o;
+    struct config_network n = network("127.0.0.0", 8);
+    struct sockaddr_storage inside = peer("127.0.0.1"), other = peer("192.0.2.1");
+    assert_int_equal(acl_for_outside(&o, &inside), OUTSIDE_IS_REFUSED);
+    o.is_forwarding = true;
+    assert_true(acl_add(&o.allow, &n));
+    assert_int_equal(acl_for_outside(&o, &inside), OUTSIDE_IS_FORWARDED);
+    assert_int_equal(acl_for_outside(&o, &other), OUTSIDE_IS_PROHIBITED);
+}
+
+static void name_servers_of_a_file(void **state)
+{
+    char path[] = "/tmp/rollcall-resolv-XXXXXX";
+    struct forward_server s[8];
+    int fd = mkstemp(path);
+    FILE *f = fdopen(fd, "w");
+    fputs("# nameserver 192.0.2.9\n;nameserver 192.0.2.9\nsearch a b\nnameserver 192.0.2.1\nnameserver\t2001:db8::1  # "
+          "x\n"
+          "nameserver fe80::1%lo\nnameserver dns.example\nnameserver\nnameservers 192.0.2.9\n nameserver "
+          "192.0.2.9\noptions rotate",
+          f);
+    fclose(f);
+    assert_int_equal(host_name_servers(path, s, 8), 3);
+    assert_true(!s[0].is_v6 && s[0].address[3] == 1 && s[0].port == 53);
+    assert_true(s[1].is_v6 && s[1].address[15] == 1 && s[1].scope == 0);
+    assert_true(s[2].is_v6 && s[2].address[0] == 0xfe && s[2].scope == 1);
+    assert_int_equal(host_name_servers(path, s, 1), 1);
+    unlink(path);
+    assert_int_equal(host_name_servers(path, s, 8), ERR_IO);
+}
+
+static void on_network(void *arg, const struct config_network *n, const uint8_t *address)
+{
+    *(bool *)arg |= !n->is_v6 && n->prefix_len == 8 && n->address[0] == 127 && n->address[3] == 0 && address[3] == 1;
+}
+
+static void networks_of_this_host(void **state)
+{
+    bool has_loopback = false;
+    assert_int_equal(host_networks(on_network, &has_loopback), 0);
+    assert_true(has_loopback);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(networks),
+        cmocka_unit_test(nobody_is_permitted_until_somebody_is),
+        cmocka_unit_test(a_network_counts_once_and_there_is_an_end),
+        cmocka_unit_test(outside_questions_are_for_some),
+        cmocka_unit_test(name_servers_of_a_file),
+        cmocka_unit_test(networks_of_this_host),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

@@ -1,0 +1,240 @@
+/* What is left to a notifier's caller: what a failure means, how long to wait, that each message has one end; and
+ * memory that runs out. The ways themselves are tested with real servers, in tests/system. */
+#include "config.h" /* _GNU_SOURCE */
+
+#include <arpa/inet.h>
+#include <pthread.h>
+#include <setjmp.h>
+#include <signal.h>
+#include <stdarg.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/socket.h>
+#include <unistd.h>
+
+#include <cmocka.h>
+
+#include "notify/io/notifier.h"
+#include "sys/exec_env.h"
+#include "tests/lib/c/heap.h"
+
+static struct ev_loop *loop;
+static const struct notify_message message = {.id = 1, .notifier = "ops", .sender = "here", .is_test = true};
+
+struct ending {
+    int n, code;
+    uint32_t retry_after_s;
+    bool has_remedy;
+    char why[200];
+};
+
+static int setup(void **state)
+{
+    signal(SIGPIPE, SIG_IGN);
+    loop = ev_loop_new(EVBACKEND_EPOLL);
+    return loop == NULL;
+}
+
+static int teardown(void **state)
+{
+    ev_loop_destroy(loop);
+    return 0;
+}
+
+static void on_done(void *arg, const struct notifier_result *r)
+{
+    struct ending *e = arg;
+    e->n++;
+    e->code = r->code;
+    e->retry_after_s = r->retry_after_s;
+    e->has_remedy = r->remedy[0] != '\0';
+    (void)snprintf(e->why, sizeof(e->why), "%s", r->why);
+    ev_break(loop, EVBREAK_ALL);
+}
+
+/* A message to somebody new. */
+static struct ending send_one(const struct config_notify *c)
+{
+    struct notifier *n;
+    struct ending e = {.n = 0};
+    assert_int_equal(notifier_new(loop, c, NULL, &n, NULL), 0);
+    notifier_send(n, &message, on_done, &e);
+    assert_int_equal(e.n, 0);
+    ev_run(loop, 0);
+    assert_int_equal(e.n, 1);
+    notifier_free(n);
+    assert_int_equal(e.n, 1);
+    return e;
+}
+
+/* ── a web server that gives one answer ── */
+
+struct answer {
+    int listener;
+    const char *text;
+};
+
+static void *serve(void *arg)
+{
+    const struct answer *a = arg;
+    char request[4096];
+    int fd = accept(a->listener, NULL, NULL);
+    ssize_t n = recv(fd, request, sizeof(request), 0);
+    n = n > 0 ? send(fd, a->text, strlen(a->text), MSG_NOSIGNAL) : n;
+    shutdown(fd, SHUT_WR);
+    while (n > 0)
+        n = recv(fd, request, sizeof(request), 0);
+    close(fd);
+    return NULL;
+}
+
+static struct ending ask(const char *text)
+{
+    struct sockaddr_in at = {.sin_family = AF_INET, .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
+    socklen_t len = sizeof(at);
+    struct answer a = {.listener = socket(AF_INET, SOCK_STREAM, 0), .text = text};
+    pthread_t thread;
+    char url[64];
+    assert_int_equal(bind(a.listener, (struct sockaddr *)&at, len), 0);
+    assert_int_equal(listen(a.listener, 1), 0);
+    assert_int_equal(getsockname(a.listener, (struct sockaddr *)&at, &len), 0);
+    assert_int_equal(pthread_create(&thread, NULL, serve, &a), 0);
+    (void)snprintf(url, sizeof(url), "http://127.0.0.1:%u/", ntohs(at.sin_port));
+    struct ending e = send_one(&(struct config_notify){.name = "hook", .type = CONFIG_NOTIFY_WEBHOOK, .url = url});
+    pthread_join(thread, NULL);
+    close(a.listener);
+    return e;
+}
+
+static void a_webhook_says_when_to_come_again(void **state)
+{
+    struct ending e = ask("HTTP/1.1 503 Busy\r\nRetry-After: 120\r\nContent-Length: 0\r\n\r\n");
+    assert_int_equal(e.code, ERR_IO);
+    assert_int_equal(e.retry_after_s, 120);
+    /* its clock is late */
+    e = ask("HTTP/1.1 503 Busy\r\nRetry-After: Wed, 21 Oct 2015 07:28:00 GMT\r\nContent-Length: 0\r\n\r\n");
+    assert_int_equal(e.code, ERR_IO);
+    assert_int_equal(e.retry_after_s, 0);
+    e = ask("HTTP/1.1 204 Thanks\r\n\r\n");
+    assert_int_equal(e.code, 0);
+    assert_int_equal(e.retry_after_s, 0);
+}
+
+static void what_is_refused_would_be_again(void **state)
+{
+    assert_int_equal(ask("HTTP/1.1 422 What?\r\nContent-Length: 0\r\n\r\n").code, ERR_BADARG);
+    assert_int_equal(ask("HTTP/1.1 404 Where?\r\nContent-Length: 0\r\n\r\n").code, ERR_IO); /* somebody may mend it */
+    assert_int_equal(ask("").code, ERR_IO);
+}
+
+/* ── a program like sendmail, which says something and ends ── */
+
+static struct ending run(const char *says, int status)
+{
+    char path[] = "/tmp/rollcall-sendmail-XXXXXX";
+    struct config_notify c = {
+        .name = "mail", .type = CONFIG_NOTIFY_MAIL, .command = path, .to = {(char[]){"ops@example.com"}}, .n_to = 1};
+    int fd = mkstemp(path);
+    assert_true(fd >= 0 && dprintf(fd, "#!/bin/sh\necho 'sendmail: %s'\nexit %d\n", says, status) > 0 &&
+                fchmod(fd, 0700) == 0);
+    close(fd);
+    struct ending e = send_one(&c);
+    unlink(path);
+    return e;
+}
+
+static void what_a_mail_server_refuses_by_a_program(void **state)
+{
+    assert_int_equal(run("delivered", 0).code, 0);
+    assert_int_equal(run("server message: 554 5.7.1 spam", 69).code, ERR_BADARG);
+    assert_int_equal(run("server message: 550 5.1.1 no such user", 65).code, ERR_BADARG);
+    assert_int_equal(run("server message: 451 4.7.1 later", 69).code, ERR_IO);
+    assert_int_equal(run("server message: 535 5.7.8 wrong password", 77).code, ERR_IO); /* somebody may mend it */
+    assert_true(run("cannot write to the queue: Permission denied", 1).has_remedy);     /* as Postfix and Exim */
+}
+
+/* ── its end ── */
+
+static void who_is_freed_gives_up(void **state)
+{
+    const struct config_notify c = {.name = "ops", .type = CONFIG_NOTIFY_EXEC, .command = (char[]){"/bin/sleep 100"}};
+    struct notifier *n;
+    struct ending e = {.n = 0};
+    assert_int_equal(notifier_new(loop, &c, NULL, &n, NULL), 0);
+    notifier_send(n, &message, on_done, &e);
+    notifier_free(n);
+    assert_int_equal(e.n, 1);
+    assert_int_equal(e.code, ERR_IO);
+    assert_non_null(strstr(e.why, "given up"));
+}
+
+/* Whatever allocation fails: no leak, and one end of each message. */
+static void sweep(const struct config_notify *c)
+{
+    long live = heap_live();
+    for (unsigned at = 0;; at++) {
+        struct notifier *n = NULL;
+        struct ending e = {.n = 0};
+        heap_fail_at(at);
+        int rc = notifier_new(loop, c, NULL, &n, NULL);
+        if (rc == 0) {
+            notifier_send(n, &message, on_done, &e);
+            ev_run(loop, 0);
+        }
+        notifier_free(n);
+        bool has_failed = heap_reset();
+        assert_int_equal(e.n, rc == 0);
+        assert_true(rc == 0 || rc == ERR_NOMEM);
+        assert_int_equal(heap_live(), live);
+        if (!has_failed)
+            break;
+    }
+}
+
+static void has(char *const *env, const char *wanted)
+{
+    for (size_t i = 0; env[i] != NULL; i++)
+        if (strcmp(env[i], wanted) == 0)
+            return;
+    fail_msg("%s is missing", wanted);
+}
+
+static void a_program_learns_what_has_happened(void **state)
+{
+    const struct notice back = {
+        .kind = NOTICE_PASSING, .service = "web", .subject = "a", .why = "", .since_us = 1000, .wall_us = 7001000};
+    const struct notify_message m = {.notifier = "ops", .sender = "here", .notices = &back, .n_notices = 1};
+    char **env = program_env_of_message(&m);
+    assert_non_null(env);
+    has(env, "ROLLCALL_EVENT=passing");
+    has(env, "ROLLCALL_SERVICE=web");
+    has(env, "ROLLCALL_ID=a");
+    has(env, "ROLLCALL_LASTED_MS=7000");
+    free(env);
+}
+
+static void memory_runs_out(void **state)
+{
+    char ops[] = "ops@example.com";
+    struct config_notify mail = {
+        .name = "mail", .type = CONFIG_NOTIFY_MAIL, .server = (char[]){"127.0.0.1:1"}, .has_tls = true, .n_to = 1};
+    mail.to[0] = ops;
+    sweep(&mail);
+    sweep(&(struct config_notify){.name = "hook",
+                                  .type = CONFIG_NOTIFY_WEBHOOK,
+                                  .url = (char[]){"http://127.0.0.1:1/"},
+                                  .secret = (char[]){"sesame"}});
+    sweep(&(struct config_notify){.name = "exec", .type = CONFIG_NOTIFY_EXEC, .command = (char[]){"/bin/true"}});
+    sweep(&(struct config_notify){.name = "log", .type = CONFIG_NOTIFY_SYSLOG, .server = (char[]){"/nowhere"}});
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(a_webhook_says_when_to_come_again),       cmocka_unit_test(what_is_refused_would_be_again),
+        cmocka_unit_test(what_a_mail_server_refuses_by_a_program), cmocka_unit_test(who_is_freed_gives_up),
+        cmocka_unit_test(a_program_learns_what_has_happened),      cmocka_unit_test(memory_runs_out),
+    };
+    return cmocka_run_group_tests(tests, setup, teardown);
+}

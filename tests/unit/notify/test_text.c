@@ -1,0 +1,354 @@
+/* Messages in all their forms, to the byte; and names and outputs that try to be more than text. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include <cmocka.h>
+
+#include "notify/text.h"
+
+#define NIGHT_US UINT64_C(1797649200000000) /* 2026-12-19 03:00:00 UTC */
+#define SECOND   UINT64_C(1000000)
+
+static struct buf out;
+
+static int setup(void **state)
+{
+    buf_init(&out, 0);
+    return 0;
+}
+
+static int teardown(void **state)
+{
+    buf_fini(&out);
+    return 0;
+}
+
+static struct description *describe(const char *id, const char *address)
+{
+    static const char *const tags[] = {"eu"};
+    static const struct meta meta[] = {{"owner", "team \"a\""}};
+    const struct description_limits limits = {.tags = 1, .meta = 1, .ports = 1, .checks = 1, .meta_bytes = 255};
+    const struct description_input in = {
+        .id = id, .address = address, .port = "8080", .tags = tags, .n_tags = 1, .meta = meta, .n_meta = 1};
+    struct description *d;
+    assert_int_equal(description_new(&in, &limits, &d, NULL), 0);
+    return d;
+}
+
+static struct notice critical(const char *id, const char *why, uint32_t n_served)
+{
+    return (struct notice){.number = 100 - n_served,
+                           .wall_us = NIGHT_US + (5 - n_served) * SECOND,
+                           .kind = NOTICE_CRITICAL,
+                           .severity = SEVERITY_WARNING,
+                           .service = "web",
+                           .subject = id,
+                           .why = why,
+                           .n_served = n_served,
+                           .n_registered = 5};
+}
+
+/* A message of these notices and no others. */
+static struct notify_message message(const struct notice *notices, size_t n)
+{
+    struct notify_message m = {.id = 1234,
+                               .notifier = "ops",
+                               .sender = "node-a",
+                               .wall_us = NIGHT_US + 30 * SECOND,
+                               .severity = notices[0].severity,
+                               .notices = notices,
+                               .n_notices = n,
+                               .n_services = 1};
+    for (size_t i = 0; i < n; i++)
+        m.n_by_kind[notices[i].kind]++;
+    return m;
+}
+
+static void assert_summary(const struct notify_message *m, const char *expected)
+{
+    char text[NOTIFY_SUMMARY_MAX];
+    assert_string_equal(notify_summary(m, text), expected);
+}
+
+static void assert_out(const char *expected)
+{
+    assert_false(out.failed);
+    assert_string_equal(buf_cstr(&out), expected);
+    buf_reset(&out);
+}
+
+/* ── the summary ── */
+
+static void summary_says_it_all(void **state)
+{
+    struct notice some[] = {critical("web-1", "", 4), critical("web-2", "", 3), critical("web-3", "", 2)};
+    struct notify_message m = message(some, 1);
+    assert_summary(&m, "web: web-1 critical");
+    m = message(some, 3);
+    assert_summary(&m, "web: 3 of 5 instances critical");
+    m.is_repeat = true;
+    assert_summary(&m, "web: still 3 of 5 instances critical");
+    m.is_test = true;
+    assert_summary(&m, "test message for ops");
+}
+
+/* The last three of five fail: all are gone. */
+static void summary_of_a_service_that_is_down(void **state)
+{
+    struct notice some[] = {critical("", "", 0), critical("web-1", "", 2), critical("web-2", "", 1),
+                            critical("web-3", "", 0)};
+    some[0].kind = NOTICE_EMPTY;
+    some[0].subject = NULL;
+    struct notify_message m = message(some, 4);
+    assert_summary(&m, "web: down, none of 5 instances left");
+    for (int i = 0; i < 4; i++)
+        some[i].n_registered = 1;
+    m = message(some, 2);
+    assert_summary(&m, "web: down, web-1 critical");
+    some[0].kind = NOTICE_BACK;
+    m = message(some, 1);
+    assert_summary(&m, "web: up again");
+}
+
+/* As many names as there is room for. */
+static void summary_of_several_services(void **state)
+{
+    struct notice some[] = {critical("a", "", 4), critical("b", "", 3), critical("c", "", 2), critical("d", "", 1)};
+    struct notify_message m = message(some, 4);
+    some[1].service = "a-service-with-a-long-name";
+    some[2].service = "db";
+    m.n_services = 3;
+    m.n_by_kind[NOTICE_EMPTY] = 1;
+    assert_summary(&m, "web, db +1: 1 down, 4 instances critical");
+    some[0].service = some[2].service = some[3].service = some[1].service;
+    m.n_services = 12;
+    assert_summary(&m, "a-service-with-a-long-name +11: 1 down, 4 instances crit...");
+    for (int i = 0; i < 4; i++)
+        some[i].service = "a-service-with-a-name-of-28-";
+    assert_summary(&m, "12 services: 1 down, 4 instances critical");
+}
+
+static void summary_of_the_registry(void **state)
+{
+    struct notice store = {
+        .kind = NOTICE_DEGRADED, .severity = SEVERITY_CRITICAL, .subject = "store", .why = "disk full"};
+    struct notify_message m = message(&store, 1);
+    m.n_services = 0;
+    assert_summary(&m, "registry: store in trouble");
+    store.subject = "node \xc3\xa4\r\nBcc: x@y";
+    assert_summary(&m, "registry: node ????Bcc: x@y in trouble");
+    notify_text(&m, NOTIFY_LISTED, &out);
+    assert_non_null(strstr(buf_cstr(&out), "\nMore: rollcall status\n"));
+}
+
+/* ── the text ── */
+
+static void text_for_an_operator(void **state)
+{
+    struct description *d = describe("web-3", "10.0.0.5"), *v6 = describe("web-2", "2001:db8::5");
+    struct notice some[] = {critical("web-3", "HTTP 503, expected 200", 3), critical("web-2", "connection refused", 4)};
+    some[0].desc = d;
+    some[1].desc = v6;
+    struct notify_message m = message(some, 2);
+    m.n_by_kind[NOTICE_CRITICAL] = 3;
+    notify_text(&m, NOTIFY_LISTED, &out);
+    assert_out("web: 3 of 5 instances critical\n"
+               "\n"
+               "Dec 19 03:00:02  web: web-3 at 10.0.0.5:8080 has failed: HTTP 503, expected 200\n"
+               "Dec 19 03:00:01  web: web-2 at [2001:db8::5]:8080 has failed: connection refused\n"
+               "and 1 more: rollcall events\n"
+               "\n"
+               "3 of 5 instances of web are served.\n"
+               "\n"
+               "More: rollcall ls web\n"
+               "Quiet while you work on it: rollcall silence web 2h\n"
+               "\n"
+               "Sent by node-a on Dec 19 03:00:30. Times are UTC.\n");
+    description_unref(d);
+    description_unref(v6);
+}
+
+static void text_says_how_long_it_lasted(void **state)
+{
+    struct notice back = {.kind = NOTICE_BACK,
+                          .wall_us = NIGHT_US + 750 * SECOND,
+                          .since_us = NIGHT_US,
+                          .service = "web",
+                          .why = "",
+                          .n_served = 1,
+                          .n_registered = 5};
+    struct notify_message m = message(&back, 1);
+    notify_line(&m, &out);
+    assert_out("web: up again; web is up again");
+    notify_text(&m, NOTIFY_LISTED, &out);
+    assert_non_null(strstr(buf_cstr(&out), "Dec 19 03:12:30  web is up again, after 12m30s\n"));
+    assert_null(strstr(buf_cstr(&out), "silence"));
+    buf_reset(&out);
+    struct notice n = critical("web-1", "HTTP 503", 4);
+    m = message(&n, 1);
+    m.wall_us = n.wall_us + 4 * 3600 * SECOND;
+    notify_text(&m, NOTIFY_LISTED, &out);
+    assert_non_null(strstr(buf_cstr(&out), "Dec 19 03:00:01  web: web-1 has failed, 4h ago: HTTP 503\n"));
+}
+
+/* A check says whatever it likes. */
+static void no_output_makes_a_line(void **state)
+{
+    struct notice n = critical("web-1", "a\nb\x1b[31m\xff\xc2\x85\xe2\x80\xa8.\r\n.\r\nQUIT", 4);
+    struct notify_message m = message(&n, 1);
+    notify_line(&m, &out);
+    assert_out("web: web-1 critical; web: web-1 has failed: a b?[31m???.? .? QUIT");
+}
+
+/* ── mail ── */
+
+static void mail_to_the_byte(void **state)
+{
+    static const char *const to[] = {"ops@example.com", "root"};
+    const struct notify_mail mail = {.from = "rollcall@example.com", .to = to, .n_to = 2};
+    struct notice n = critical("web-1",
+                               "gr\xc3\xbc\xc3\x9f"
+                               "e = 1 \n",
+                               4);
+    struct notify_message m = message(&n, 1);
+    notify_mail(&m, &mail, &out);
+    assert_out("Date: Sat, 19 Dec 2026 03:00:30 +0000\r\n"
+               "From: rollcall <rollcall@example.com>\r\n"
+               "To: ops@example.com,\r\n root\r\n"
+               "Subject: [rollcall] web: web-1 critical\r\n"
+               "Message-ID: <00000000000004d2.ops@example.com>\r\n"
+               "Auto-Submitted: auto-generated\r\n"
+               "X-Auto-Response-Suppress: All\r\n"
+               "MIME-Version: 1.0\r\n"
+               "Content-Type: text/plain; charset=utf-8\r\n"
+               "Content-Transfer-Encoding: quoted-printable\r\n"
+               "\r\n"
+               "web: web-1 critical\r\n"
+               "\r\n"
+               "Dec 19 03:00:01  web: web-1 has failed: gr=C3=BC=C3=9Fe =3D 1 =20\r\n"
+               "\r\n"
+               "4 of 5 instances of web are served.\r\n"
+               "\r\n"
+               "More: rollcall ls web\r\n"
+               "Quiet while you work on it: rollcall silence web 2h\r\n"
+               "\r\n"
+               "Sent by node-a on Dec 19 03:00:30. Times are UTC.\r\n");
+}
+
+/* Lines are short, end with CRLF, and none begins with a dot, whatever a check says. */
+static void mail_lines_are_harmless(void **state)
+{
+    static const char *const to[] = {"ops@example.com"};
+    const struct notify_mail mail = {.from = "rollcall", .to = to, .n_to = 1};
+    char dots[CHECK_OUTPUT_MAX];
+    memset(dots, '.', sizeof(dots));
+    dots[sizeof(dots) - 1] = '\0';
+    struct notice n = critical("web-1", dots, 4);
+    struct notify_message m = message(&n, 1);
+    notify_mail(&m, &mail, &out);
+    size_t n_lines = 0;
+    for (const char *line = buf_cstr(&out), *end; *line != '\0'; line = end + 1, n_lines++) {
+        end = strchr(line, '\n');
+        assert_non_null(end);
+        assert_int_equal(end[-1], '\r');
+        assert_int_not_equal(line[0], '.');
+        assert_true(end - line <= 77);
+    }
+    assert_true(n_lines > 20);
+}
+
+/* ── what webhooks get ── */
+
+static void json_to_the_byte(void **state)
+{
+    struct description *d = describe("web-1", "10.0.0.5");
+    struct notice n = critical("web-1", "said \"no\"\n", 4);
+    n.desc = d;
+    struct notify_message m = message(&n, 1);
+    notify_body(&m, &(struct config_notify){.format = CONFIG_FORMAT_JSON}, &out);
+    assert_out(
+        "{\"id\":\"00000000000004d2\",\"notifier\":\"ops\",\"sender\":\"node-a\",\"summary\":\"web: web-1 critical\","
+        "\"time_us\":1797649230000000,\"severity\":\"warning\",\"repeat\":false,\"test\":false,\"services\":1,"
+        "\"counts\":{\"critical\":1},\"events\":[{\"severity\":\"warning\",\"event\":\"critical\",\"service\":\"web\","
+        "\"id\":\"web-1\",\"why\":\"said \\\"no\\\"\\n\",\"number\":96,\"time_us\":1797649201000000,"
+        "\"served\":4,\"registered\":5,\"lasted_ms\":null,\"address\":\"10.0.0.5\",\"port\":8080,\"tags\":[\"eu\"],"
+        "\"meta\":{\"owner\":\"team \\\"a\\\"\"}}]}");
+    description_unref(d);
+}
+
+static void rooms_are_not_called(void **state)
+{
+    struct notice n = critical("web-1", "![x](http://a) <!channel> & \"@all\"", 4);
+    struct notify_message m = message(&n, 1);
+    notify_body(&m, &(struct config_notify){.format = CONFIG_FORMAT_SLACK}, &out);
+    assert_non_null(strstr(buf_cstr(&out),
+                           "has failed: ![x]\xe2\x80\x8b(http://a) &lt;!channel&gt; &amp; \\\"@\xe2\x80\x8b"
+                           "all\\\"  \\n"));
+    assert_memory_equal(out.data, "{\"text\":\"web: web-1 critical  \\n", 32);
+    buf_reset(&out);
+    notify_body(&m, &(struct config_notify){.format = CONFIG_FORMAT_MATRIX}, &out);
+    assert_memory_equal(out.data, "{\"msgtype\":\"m.text\",\"m.mentions\":{},\"body\":\"web: web-1 critical\\n", 65);
+    assert_non_null(strstr(buf_cstr(&out), "has failed: ![x]\xe2\x80\x8b(http://a) <!channel> & \\\"@\xe2\x80\x8b"
+                                           "all\\\"\\n"));
+}
+
+/* Discord refuses what is longer than 2,000 characters. The worst are listed, and what is served stays true. */
+static void rooms_get_less(void **state)
+{
+    struct notice some[50];
+    for (int i = 0; i < 50; i++)
+        some[i] = critical("web-1", "no answer within 2s", i == 49 ? 0 : 4);
+    struct notify_message m = message(some, 50);
+    notify_body(&m, &(struct config_notify){.format = CONFIG_FORMAT_SLACK}, &out);
+    assert_true(out.len < 2000);
+    assert_non_null(strstr(buf_cstr(&out), "\\nand 25 more: rollcall events"));
+    assert_non_null(strstr(buf_cstr(&out), "\\n0 of 5 instances of web are served."));
+}
+
+/* The end of an alert has the labels of its beginning. It is over, too, when it was not repeated four times. */
+static void alerts_begin_and_end(void **state)
+{
+    struct notice n[] = {critical("web-1", "HTTP 503", 4), critical("web-2", "", 5)};
+    n[1].kind = NOTICE_PASSING;
+    n[1].severity = SEVERITY_INFO;
+    n[1].since_us = NIGHT_US - 60 * SECOND;
+    struct notify_message m = message(n, 2);
+    struct config_notify c = {.format = CONFIG_FORMAT_ALERTMANAGER, .repeat_ms = 5 * 60000};
+    notify_body(&m, &c, &out);
+    assert_out(
+        "[{\"labels\":{\"alertname\":\"RollcallInstanceFailed\",\"severity\":\"warning\",\"service\":\"web\","
+        "\"instance\":\"web-1\"},\"annotations\":{\"summary\":\"web: web-1 critical\",\"description\":\"HTTP 503\","
+        "\"sender\":\"node-a\"},\"startsAt\":\"2026-12-19T03:00:01Z\",\"endsAt\":\"2026-12-19T03:20:30Z\"},"
+        "{\"labels\":{\"alertname\":\"RollcallInstanceFailed\",\"severity\":\"warning\",\"service\":\"web\","
+        "\"instance\":\"web-2\"},\"annotations\":{\"summary\":\"web: web-2 passing again\",\"sender\":\"node-a\"},"
+        "\"startsAt\":\"2026-12-19T02:59:00Z\",\"endsAt\":\"2026-12-19T03:00:00Z\"}]");
+    c.repeat_ms = 0;
+    n[1].since_us = n[1].wall_us + 60 * SECOND; /* the clock was put back */
+    notify_body(&m, &c, &out);
+    assert_non_null(strstr(buf_cstr(&out), "\"endsAt\":\"2026-12-26T03:00:30Z\""));
+    assert_non_null(
+        strstr(buf_cstr(&out), "\"startsAt\":\"2026-12-19T03:00:00Z\",\"endsAt\":\"2026-12-19T03:00:00Z\""));
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test_setup_teardown(summary_says_it_all, setup, teardown),
+        cmocka_unit_test_setup_teardown(summary_of_a_service_that_is_down, setup, teardown),
+        cmocka_unit_test_setup_teardown(summary_of_several_services, setup, teardown),
+        cmocka_unit_test_setup_teardown(summary_of_the_registry, setup, teardown),
+        cmocka_unit_test_setup_teardown(text_for_an_operator, setup, teardown),
+        cmocka_unit_test_setup_teardown(text_says_how_long_it_lasted, setup, teardown),
+        cmocka_unit_test_setup_teardown(no_output_makes_a_line, setup, teardown),
+        cmocka_unit_test_setup_teardown(mail_to_the_byte, setup, teardown),
+        cmocka_unit_test_setup_teardown(mail_lines_are_harmless, setup, teardown),
+        cmocka_unit_test_setup_teardown(json_to_the_byte, setup, teardown),
+        cmocka_unit_test_setup_teardown(rooms_are_not_called, setup, teardown),
+        cmocka_unit_test_setup_teardown(rooms_get_less, setup, teardown),
+        cmocka_unit_test_setup_teardown(alerts_begin_and_end, setup, teardown),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

@@ -1,0 +1,21 @@
+unit_tests += \
+	tests/unit/publish/test_lazy \
+	tests/unit/publish/test_publish \
+	tests/unit/publish/test_regions \
+	tests/unit/publish/test_reload \
+	tests/unit/publish/test_reverse \
+	tests/unit/publish/test_spillover \
+	tests/unit/publish/test_threads
+
+tests_unit_publish_test_lazy_SOURCES = tests/unit/publish/test_lazy.c $(heap) $(scene)
+tests_unit_publish_test_lazy_LDFLAGS = $(WRAP_HEAP)
+tests_unit_publish_test_publish_SOURCES = tests/unit/publish/test_publish.c $(heap) $(scene)
+tests_unit_publish_test_publish_LDFLAGS = $(WRAP_HEAP)
+tests_unit_publish_test_regions_SOURCES = tests/unit/publish/test_regions.c $(heap) $(scene)
+tests_unit_publish_test_regions_LDFLAGS = $(WRAP_HEAP)
+tests_unit_publish_test_reload_SOURCES = tests/unit/publish/test_reload.c $(heap) $(scene)
+tests_unit_publish_test_reload_LDFLAGS = $(WRAP_HEAP)
+tests_unit_publish_test_reverse_SOURCES = tests/unit/publish/test_reverse.c $(heap) $(scene)
+tests_unit_publish_test_reverse_LDFLAGS = $(WRAP_HEAP)
+tests_unit_publish_test_spillover_SOURCES = tests/unit/publish/test_spillover.c $(scene)
+tests_unit_publish_test_threads_SOURCES = tests/unit/publish/test_threads.c $(scene)

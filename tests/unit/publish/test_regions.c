@@ -1,0 +1,733 @@
+/* Regions: where an address is, and what clients of each region are answered. */
+#include "config.h" /* _GNU_SOURCE */
+
+#include <arpa/inet.h>
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include <cmocka.h>
+
+#include "base/rng.h"
+#include "dns/wire.h"
+#include "tests/lib/c/heap.h"
+#include "tests/lib/c/scene.h"
+
+static struct config_region configured[3];
+static struct scene scene;
+
+/* ── where an address is ── */
+
+static void add_subnet(struct config_region *r, const char *address, uint8_t prefix_len)
+{
+    struct config_network *n = &r->subnets[r->n_subnets++];
+    memset(n, 0, sizeof(*n));
+    n->is_v6 = strchr(address, ':') != NULL;
+    n->prefix_len = prefix_len;
+    assert_int_equal(inet_pton(n->is_v6 ? AF_INET6 : AF_INET, address, n->address), 1);
+}
+
+static bool is_in(const struct config_network *n, const uint8_t *address)
+{
+    for (unsigned bit = 0; bit < n->prefix_len; bit++)
+        if (((n->address[bit / 8] ^ address[bit / 8]) & (0x80 >> bit % 8)) != 0)
+            return false;
+    return true;
+}
+
+/* The number that the longest subnet gives it. */
+static uint8_t naively(const struct regions *r, const struct config_region *from, size_t n, const uint8_t *address,
+                       bool is_v6)
+{
+    int best = -1;
+    uint8_t region = 0;
+    for (size_t i = 0; i < n; i++)
+        for (size_t k = 0; k < from[i].n_subnets; k++)
+            if (from[i].subnets[k].is_v6 == is_v6 && from[i].subnets[k].prefix_len > best &&
+                is_in(&from[i].subnets[k], address)) {
+                best = from[i].subnets[k].prefix_len;
+                region = regions_named(r, from[i].name);
+            }
+    return region;
+}
+
+/* Few different bytes, so that subnets lie in each other and addresses at their edges. */
+static void draw_address(struct rng *rng, uint8_t out[16])
+{
+    static const uint8_t bytes[] = {0, 1, 0x7f, 0x80, 0xff};
+    for (int i = 0; i < 16; i++)
+        out[i] = bytes[rng_below(rng, sizeof(bytes))];
+}
+
+static void draw_subnet(struct rng *rng, struct config_network *n)
+{
+    memset(n, 0, sizeof(*n));
+    n->is_v6 = rng_below(rng, 2) == 1;
+    n->prefix_len = (uint8_t)rng_below(rng, n->is_v6 ? 129 : 33);
+    draw_address(rng, n->address);
+    for (unsigned bit = n->prefix_len; bit < 128; bit++)
+        n->address[bit / 8] &= (uint8_t) ~(0x80 >> bit % 8);
+}
+
+static bool is_taken(const struct config_region *from, size_t n, const struct config_network *subnet)
+{
+    bool is = false;
+    for (size_t i = 0; i < n; i++)
+        for (size_t k = 0; k < from[i].n_subnets; k++)
+            is |= memcmp(&from[i].subnets[k], subnet, sizeof(*subnet)) == 0;
+    return is;
+}
+
+/* All addresses with these leading bits are in the region, and with one bit less they are not. */
+static void check_scope(struct rng *rng, const struct regions *r, const uint8_t *address, bool is_v6)
+{
+    uint8_t scope, other[16], region = regions_at_scope(r, address, is_v6 ? 16 : 4, &scope);
+    assert_int_equal(region, regions_at(r, address, is_v6 ? 16 : 4));
+    assert_true(scope <= (is_v6 ? 128 : 32));
+    for (int i = 0; i < 20; i++) {
+        draw_address(rng, other);
+        for (unsigned bit = 0; bit < scope; bit++) {
+            uint8_t mask = (uint8_t)(0x80 >> bit % 8);
+            other[bit / 8] = (uint8_t)((other[bit / 8] & ~mask) | (address[bit / 8] & mask));
+        }
+        assert_int_equal(regions_at(r, other, is_v6 ? 16 : 4), region);
+    }
+}
+
+static void test_addresses(void **state)
+{
+    static struct config_region drawn[8];
+    struct rng rng = {.state = 7};
+    for (int round = 0; round < 200; round++) {
+        size_t n = 1 + rng_below(&rng, 8);
+        memset(drawn, 0, sizeof(drawn));
+        for (size_t i = 0; i < n; i++) {
+            snprintf(drawn[i].name, sizeof(drawn[i].name), "region-%zu", (i * 5 + (size_t)round) % 8);
+            for (uint32_t k = rng_below(&rng, 6); k > 0; k--) {
+                struct config_network subnet;
+                draw_subnet(&rng, &subnet);
+                if (!is_taken(drawn, n, &subnet))
+                    drawn[i].subnets[drawn[i].n_subnets++] = subnet;
+            }
+        }
+        struct regions *r;
+        assert_int_equal(regions_new(&(struct regions_options){.regions = drawn, .n = n}, &r), 0);
+        for (int i = 0; i < 200; i++) {
+            uint8_t address[16];
+            bool is_v6 = i % 2 == 1;
+            draw_address(&rng, address);
+            assert_int_equal(regions_at(r, address, is_v6 ? 16 : 4), naively(r, drawn, n, address, is_v6));
+            check_scope(&rng, r, address, is_v6);
+        }
+        free(r);
+    }
+}
+
+/* ── answers ── */
+
+/* eu has 10.1.0.0/16, us 10.2.0.0/16, ap 10.3.0.0/16; eu's clients go to us first. */
+static struct scene_options three_regions(void)
+{
+    static const char *const names[] = {"us", "eu", "ap"};
+    static const char *const subnets[] = {"10.2.0.0", "10.1.0.0", "10.3.0.0"};
+    static struct config_network resolver = {.prefix_len = 8, .address = {192}};
+    memset(configured, 0, sizeof(configured));
+    for (int i = 0; i < 3; i++) {
+        strcpy(configured[i].name, names[i]);
+        add_subnet(&configured[i], subnets[i], 16);
+    }
+    strcpy(configured[1].near[configured[1].n_near++], "us");
+    return (struct scene_options){
+        .regions = {.regions = configured, .n = 3, .threshold = 70, .resolvers = &resolver, .n_resolvers = 1}};
+}
+
+static void add(const char *id, const char *address, const char *region)
+{
+    scene_add(
+        &scene, "web",
+        &(struct scene_instance){.id = id, .address = address, .region = region, .check = "ttl 1h", .tags = {"blue"}});
+    scene_report(&scene, "web", id, CHECK_PASSING);
+}
+
+/* Six instances: two in each region, one of them by its address, the other by what it says. */
+static void begin(void)
+{
+    struct scene_options o = three_regions();
+    scene_init(&scene, &o);
+    add("eu1", "10.1.0.1", NULL);
+    add("eu2", "192.168.1.2", "EU");
+    add("us1", "10.2.0.1", NULL);
+    add("us2", "192.168.2.2", "us");
+    add("ap1", "10.3.0.1", NULL);
+    add("ap2", "192.168.3.2", "ap");
+    assert_int_equal(scene_flush(&scene), 0);
+}
+
+struct asked {
+    size_t len;
+    unsigned n;                              /* records in the answer */
+    char first[INET6_ADDRSTRLEN], all[1024]; /* addresses; `all` with those of the additional records */
+};
+
+static void read_addresses(struct asked *a)
+{
+    struct wire_reader r = wire_reader(scene.packet, a->len);
+    wire_take(&r, DNS_HEADER_LEN);
+    wire_skip_name(&r);
+    wire_take(&r, 4);
+    while (r.at < r.end) {
+        wire_skip_name(&r);
+        uint16_t type = wire_u16(&r);
+        wire_take(&r, 6);
+        uint16_t len = wire_u16(&r);
+        const uint8_t *rdata = wire_take(&r, len);
+        char text[INET6_ADDRSTRLEN];
+        assert_false(r.failed);
+        if (type != DNS_A && type != DNS_AAAA)
+            continue;
+        inet_ntop(type == DNS_A ? AF_INET : AF_INET6, rdata, text, sizeof(text));
+        if (a->first[0] == '\0')
+            snprintf(a->first, sizeof(a->first), "%s", text);
+        strcat(strcat(a->all, text), " ");
+    }
+}
+
+static struct asked ask(const struct scene_query *q)
+{
+    struct asked a = {0};
+    struct scene_query query = *q;
+    query.type = q->type != 0 ? q->type : DNS_A;
+    query.name = q->name != NULL ? q->name : "web.service.local";
+    query.udp_size = 1232;
+    a.len = scene_query_ask(&scene, &query);
+    a.n = scene_header(scene.packet).an;
+    read_addresses(&a);
+    return a;
+}
+
+static struct asked ask_from(const char *client)
+{
+    return ask(&(struct scene_query){.from = client});
+}
+
+/* In the order of their names. */
+static const char *const regions[] = {"ap", "eu", "us"};
+static const char *const clients[] = {"10.3.9.9", "10.1.9.9", "10.2.9.9"};
+static const char *const members[][2] = {
+    {"10.3.0.1", "192.168.3.2"}, {"10.1.0.1", "192.168.1.2"}, {"10.2.0.1", "192.168.2.2"}};
+
+/* Which region's instances are in the answer, and nobody else's. */
+static int home_of(const struct asked *a)
+{
+    int home = -1;
+    for (int r = 0; r < 3; r++) {
+        for (int k = 0; k < 2; k++) {
+            if (strstr(a->all, members[r][k]) == NULL)
+                continue;
+            assert_true(home == -1 || home == r);
+            home = r;
+        }
+    }
+    return home;
+}
+
+static void test_clients_stay_at_home(void **state)
+{
+    static const char *const names[] = {"web.service.local", "blue.web.service.local", "_web._tcp.service.local"};
+    begin();
+    for (int i = 0; i < 3; i++) {
+        for (int r = 0; r < 3; r++) {
+            struct asked a =
+                ask(&(struct scene_query){.name = names[i], .type = i < 2 ? DNS_A : DNS_SRV, .from = clients[r]});
+            assert_int_equal(a.n, 2);
+            assert_int_equal(home_of(&a), r);
+        }
+        struct asked nowhere =
+            ask(&(struct scene_query){.name = names[i], .type = i < 2 ? DNS_A : DNS_SRV, .from = "172.16.0.1"});
+        assert_int_equal(nowhere.n, 6);
+    }
+    scene_fini(&scene);
+}
+
+/* Asking in turn, the clients of each region get its instances first in turn. */
+static void test_rotation_by_region(void **state)
+{
+    begin();
+    char last[3][INET6_ADDRSTRLEN] = {""};
+    for (int i = 0; i < 30; i++) {
+        if (i == 15) { /* another answer, the same rotation */
+            scene_add(&scene, "web",
+                      &(struct scene_instance){.id = "more", .address = "10.9.0.1,2001:db8::1", .region = "nowhere"});
+            scene_remove(&scene, "web", "more");
+            assert_int_equal(scene_flush(&scene), 0);
+        }
+        for (int r = 0; r < 3; r++) {
+            struct asked a = ask_from(clients[r]);
+            assert_string_not_equal(a.first, last[r]);
+            strcpy(last[r], a.first);
+        }
+    }
+    scene_fini(&scene);
+}
+
+/* One look of a worker: is the answer there? */
+static bool is_built(const char *name, const char *client)
+{
+    uint8_t from[4];
+    struct answer_request rq = {.now_ms = scene.now_ms + SCENE_LAG_MS};
+    struct answer_item item = {.packet = scene.packet, .cap = DNS_UDP_MAX, .client = {.address = from, .len = 4}};
+    inet_pton(AF_INET, client, from);
+    item.len = scene_query(scene.packet, &(struct scene_query){.name = name, .type = DNS_A});
+    answer_batch(answers_reader(scene.answers, 0), &rq, &item, 1);
+    return item.again == 0;
+}
+
+/* A region's answers are there while its clients ask, and for names where it matters. */
+static void test_built_for_who_asks(void **state)
+{
+    begin();
+    scene_add(&scene, "plain", &(struct scene_instance){.id = "a", .address = "172.16.0.1"});
+    ask_from(clients[1]);
+    assert_true(is_built("web.service.local", clients[1]));
+    assert_true(is_built("web.service.local", "172.16.0.1"));
+    assert_false(is_built("web.service.local", clients[2]));
+    assert_int_equal(scene_flush(&scene), 0);
+    assert_true(is_built("web.service.local", clients[2]));
+    for (int i = 0; i < 5; i++) {
+        scene_advance(&scene, 30000);
+        assert_true(is_built("web.service.local", clients[1]));
+    }
+    assert_false(is_built("web.service.local", clients[2]));
+    ask(&(struct scene_query){.name = "plain.service.local", .from = clients[0]});
+    assert_true(is_built("plain.service.local", clients[1]));
+    scene_fini(&scene);
+}
+
+/* How many of 6,400 questions of the clients of `from` are answered with instances of each region. */
+static void count_homes(int from, unsigned counts[3])
+{
+    memset(counts, 0, 3 * sizeof(counts[0]));
+    for (int i = 0; i < 6400; i++) {
+        struct asked a = ask_from(clients[from]);
+        int home = home_of(&a);
+        assert_true(home >= 0);
+        counts[home]++;
+    }
+}
+
+static void test_spilling(void **state)
+{
+    enum { AP, EU, US };
+    unsigned counts[3];
+    begin();
+    scene_report(&scene, "web", "eu1", CHECK_CRITICAL); /* half of eu: what is left takes 1/0.7 of its part */
+    assert_int_equal(scene_flush(&scene), 0);
+    count_homes(EU, counts);
+    assert_in_range(counts[EU], 4300, 4850);         /* 46 of 64 */
+    assert_int_equal(counts[EU] + counts[US], 6400); /* near */
+    count_homes(AP, counts);
+    assert_int_equal(counts[AP], 6400);
+    scene_report(&scene, "web", "eu2", CHECK_CRITICAL);
+    assert_int_equal(scene_flush(&scene), 0);
+    count_homes(EU, counts);
+    assert_int_equal(counts[EU], 0);
+    assert_true(counts[US] > 0 && counts[AP] > 0);
+    scene_report(&scene, "web", "eu1", CHECK_PASSING);
+    scene_report(&scene, "web", "eu2", CHECK_PASSING);
+    assert_int_equal(scene_flush(&scene), 0);
+    count_homes(EU, counts);
+    assert_int_equal(counts[EU], 6400);
+    scene_fini(&scene);
+}
+
+/* Clients of eu ask, and of us, for `minutes`. */
+static void live(int minutes)
+{
+    for (; minutes > 0; minutes--) {
+        ask_from(clients[1]);
+        ask(&(struct scene_query){.name = "blue.web.service.local", .from = clients[1]});
+        scene_advance(&scene, 60000);
+        assert_int_equal(scene_flush(&scene), 0);
+    }
+}
+
+static void add_leased(const char *id, const char *address, const char *region, uint32_t lease_ms)
+{
+    scene_add(&scene, "web",
+              &(struct scene_instance){
+                  .id = id, .address = address, .region = region, .lease_ms = lease_ms, .tags = {"blue"}});
+}
+
+/* Of `name`, how many of 6,400 questions of eu's clients stay at home? */
+static unsigned stay_at_home(const char *name)
+{
+    unsigned n = 0;
+    for (int i = 0; i < 6400; i++) {
+        struct asked a = ask(&(struct scene_query){.name = name, .from = clients[1]});
+        n += home_of(&a) == 1;
+    }
+    return n;
+}
+
+/* Instances whose leases end are no longer registered, but their clients still ask; under all names that they had. */
+static void test_lost_instances_are_remembered(void **state)
+{
+    struct scene_options o = three_regions();
+    scene_init(&scene, &o);
+    for (int r = 0; r < 3; r++)
+        for (int k = 0; k < 2; k++) {
+            char id[8] = {regions[r][0], regions[r][1], (char)('1' + k)};
+            add_leased(id, members[r][k], regions[r], r == 1 && k == 0 ? 10 * 60000 : 0);
+        }
+    assert_int_equal(scene_flush(&scene), 0);
+    live(11);
+    assert_in_range(stay_at_home("web.service.local"), 4300, 4850);
+    assert_in_range(stay_at_home("blue.web.service.local"), 4300, 4850);
+    live(62);
+    assert_int_equal(stay_at_home("web.service.local"), 6400);
+    scene_fini(&scene);
+}
+
+/* What operators do every day: new ones under other ids, broken ones that never passed, and draining. */
+static void test_ordinary_restarts_are_no_loss(void **state)
+{
+    begin();
+    live(6);
+    add_leased("new1", members[1][0], "eu", 60000);
+    add_leased("new2", members[1][1], "eu", 60000);
+    scene_add(&scene, "web",
+              &(struct scene_instance){
+                  .id = "bad", .address = "192.168.1.9", .region = "eu", .check = "ttl 1h", .lease_ms = 60000});
+    live(2);
+    assert_int_equal(stay_at_home("web.service.local"), 6400);
+    scene_drain(&scene, "web", "eu1", false);
+    assert_int_equal(scene_flush(&scene), 0);
+    assert_in_range(stay_at_home("web.service.local"), 4300, 4850); /* who is drained still has clients */
+    scene_remove(&scene, "web", "eu1");
+    assert_int_equal(scene_flush(&scene), 0);
+    assert_int_equal(stay_at_home("web.service.local"), 6400);
+    scene_fini(&scene);
+}
+
+/* A want is use: the name does not cool in the flush that takes it. */
+static void test_a_name_that_cools_is_still_found(void **state)
+{
+    struct scene_options o = three_regions();
+    scene_init(&scene, &o);
+    scene_add(&scene, "nat",
+              &(struct scene_instance){.id = "a", .address = "192.168.0.9", .reached_by = {{"us", "198.51.100.9"}}});
+    assert_int_equal(scene_flush(&scene), 0);
+    assert_int_equal(ask(&(struct scene_query){.name = "a.nat.service.local", .from = clients[1]}).n, 1);
+    scene_advance(&scene, 60000); /* looks, and forgets that it was asked for */
+    scene.now_ms += 60000;
+    assert_int_equal(ask(&(struct scene_query){.name = "a.nat.service.local", .from = clients[2]}).n, 1);
+    scene_fini(&scene);
+}
+
+/* eu has IPv6 alone, us IPv4 alone: clients of eu without IPv6 go to us, nobody leaves home for IPv6. */
+static void test_other_families(void **state)
+{
+    struct scene_options o = three_regions();
+    scene_init(&scene, &o);
+    scene_add(&scene, "web", &(struct scene_instance){.id = "a", .address = "2001:db8::1", .region = "eu"});
+    scene_add(&scene, "web", &(struct scene_instance){.id = "b", .address = "192.168.0.2", .region = "us"});
+    assert_int_equal(scene_flush(&scene), 0);
+    assert_string_equal(ask_from(clients[1]).all, "192.168.0.2 ");
+    assert_string_equal(ask(&(struct scene_query){.type = DNS_AAAA, .from = clients[1]}).all, "2001:db8::1 ");
+    assert_int_equal(ask(&(struct scene_query){.type = DNS_AAAA, .from = clients[2]}).n, 0);
+    scene_fini(&scene);
+}
+
+/* An instance without a region is at home everywhere; nobody at all is as without regions. */
+static void test_in_no_region(void **state)
+{
+    begin();
+    scene_add(&scene, "web", &(struct scene_instance){.id = "all", .address = "172.16.0.1"});
+    for (int r = 0; r < 3; r++) {
+        struct asked a = ask_from(clients[r]);
+        assert_int_equal(a.n, 3);
+        assert_non_null(strstr(a.all, "172.16.0.1"));
+        assert_int_equal(home_of(&a), r);
+    }
+    scene_add(&scene, "other", &(struct scene_instance){.id = "a", .address = "10.1.0.1", .check = "ttl 1h"});
+    assert_int_equal(ask(&(struct scene_query){.name = "other.service.local", .from = clients[1]}).n, 0);
+    scene_fini(&scene);
+}
+
+/* ADDR: what a region's clients are told in place of the instance's own address, in all answers. */
+static void test_addresses_for_a_region(void **state)
+{
+    static const char *const names[] = {"nat.service.local", "a.nat.service.local"};
+    struct scene_options o = three_regions();
+    scene_init(&scene, &o);
+    scene_add(&scene, "nat",
+              &(struct scene_instance){
+                  .id = "a", .address = "192.168.0.9,2001:db8::9", .reached_by = {{"US", "198.51.100.9"}}});
+    assert_int_equal(scene_flush(&scene), 0);
+    for (int i = 0; i < 4; i++) {
+        struct scene_query q = {.name = names[i % 2], .type = i < 2 ? DNS_A : DNS_SRV, .from = clients[2]};
+        assert_string_equal(ask(&q).all, "198.51.100.9 ");
+        q.from = clients[1];
+        assert_string_equal(ask(&q).all, i < 2 ? "192.168.0.9 " : "192.168.0.9 2001:db8::9 ");
+        q.from = "172.16.0.1";
+        assert_string_equal(ask(&q).first, "192.168.0.9");
+    }
+    assert_int_equal(ask(&(struct scene_query){.name = names[0], .type = DNS_AAAA, .from = clients[2]}).n, 0);
+    scene_fini(&scene);
+}
+
+/* The clients of eu reach us by other addresses, ap's do not: both are sent there. */
+static void test_addresses_while_spilling(void **state)
+{
+    struct scene_options o = three_regions();
+    scene_init(&scene, &o);
+    scene_add(&scene, "nat",
+              &(struct scene_instance){.id = "a", .address = "10.2.0.9", .reached_by = {{"eu", "198.51.100.9"}}});
+    for (int r = 0; r < 2; r++) {
+        scene_add(&scene, "nat",
+                  &(struct scene_instance){.id = regions[r], .address = members[r][0], .check = "ttl 1h"});
+        scene_report(&scene, "nat", regions[r], CHECK_PASSING);
+        scene_report(&scene, "nat", regions[r], CHECK_CRITICAL);
+    }
+    assert_int_equal(scene_flush(&scene), 0);
+    for (int r = 0; r < 3; r++) {
+        struct asked a = ask(&(struct scene_query){.name = "nat.service.local", .from = clients[r]});
+        assert_string_equal(a.all, r == 1 ? "198.51.100.9 " : "10.2.0.9 ");
+    }
+    scene_fini(&scene);
+}
+
+/* A change costs what there is to answer, not a body for each two regions. */
+static void test_many_regions(void **state)
+{
+    enum { N = CONFIG_REGIONS_MAX };
+    static struct config_region many[N];
+    char text[N][16];
+    for (uint8_t i = 0; i < N; i++) {
+        many[i] = (struct config_region){.subnets = {{.prefix_len = 16, .address = {10, i}}}, .n_subnets = 1};
+        snprintf(many[i].name, sizeof(many[i].name), "r%u", i);
+        snprintf(text[i], sizeof(text[i]), "10.%u.0.1", i);
+    }
+    scene_init(&scene, &(struct scene_options){.regions = {.regions = many, .n = N, .threshold = 70}});
+    for (int i = 0; i < N; i++) {
+        scene_add(&scene, "web", &(struct scene_instance){.id = many[i].name, .address = text[i], .check = "ttl 1h"});
+        scene_report(&scene, "web", many[i].name, CHECK_PASSING);
+        if (i < N / 2)
+            scene_report(&scene, "web", many[i].name, CHECK_CRITICAL);
+    }
+    assert_int_equal(scene_flush(&scene), 0);
+    for (int i = 0; i < N; i++) {
+        struct asked a = ask_from(text[i]);
+        assert_int_equal(a.n, 1);
+        assert_true(i < N / 2 || strcmp(a.first, text[i]) == 0);
+    }
+    unsigned long calls = heap_calls();
+    scene_report(&scene, "web", many[N - 1].name, CHECK_CRITICAL);
+    assert_int_equal(scene_flush(&scene), 0);
+    assert_in_range(heap_calls() - calls, N, 12 * N);
+    scene_fini(&scene);
+}
+
+/* PICK gives what DNS would: half of eu is lost, so some of its clients are sent to us. */
+static void test_pick(void **state)
+{
+    enum { AP, EU, US };
+    unsigned counts[3] = {0};
+    begin();
+    for (int failed = 0; failed < 2; failed++) {
+        for (int i = 0; i < 6400; i++) {
+            uint8_t from[4];
+            struct publish_pick pick;
+            inet_pton(AF_INET, clients[i % 3], from);
+            const struct publish_wanted wanted = {.service = "web", .client = from, .client_len = 4};
+            assert_int_equal(publish_pick(scene.publisher, &wanted, &pick, NULL), 0);
+            int home = pick.instance->desc->id[0] == 'a' ? AP : pick.instance->desc->id[0] == 'e' ? EU : US;
+            assert_true(home == i % 3 || (failed && i % 3 == EU && home == US));
+            counts[home] += failed && i % 3 == EU;
+        }
+        scene_report(&scene, "web", "eu1", CHECK_CRITICAL);
+        assert_int_equal(scene_flush(&scene), 0);
+    }
+    assert_in_range(counts[EU], 1400, 1660); /* 46 of 64 of 2133 */
+    scene_fini(&scene);
+}
+
+static void expect_region(const char *id, const char *address, const char *said, const char *region)
+{
+    const struct description_limits limits = {0};
+    struct description_input in = {.id = id, .address = address, .port = "80", .region = said};
+    struct description *d;
+    assert_int_equal(publish_describe(scene.publisher, "web", &in, &limits, &d, NULL), 0);
+    const char *name = description_regions(d)->name;
+    assert_string_equal(name != NULL ? name : "none", region);
+    description_unref(d);
+}
+
+/* Where nothing tells where an instance is, it is where it was, else where the server is. */
+static void test_region_of_a_registration(void **state)
+{
+    begin();
+    expect_region("new", "172.16.0.1", NULL, "none");
+    struct scene_options o = three_regions();
+    o.regions.own = "us";
+    assert_int_equal(scene_configure(&scene, &o), 0);
+    expect_region("new", "172.16.0.1", NULL, "us");
+    expect_region("new", "172.16.0.1", "AP", "ap");
+    expect_region("new", "10.1.0.1", NULL, "none");
+    expect_region("eu2", "192.168.1.2", NULL, "eu");
+    scene_fini(&scene);
+}
+
+static void test_own_region_and_reload(void **state)
+{
+    begin();
+    ask_from(clients[0]);
+    struct scene_options o = three_regions();
+    o.regions.own = "us";
+    assert_int_equal(scene_configure(&scene, &o), 0);
+    struct asked a = ask_from("172.16.0.1");
+    assert_int_equal(home_of(&a), 2);
+    add_subnet(&configured[0], "172.16.0.0", 16); /* us */
+    configured[1].subnets[0].address[1] = 9;      /* eu moves away: its first instance with it */
+    assert_int_equal(scene_configure(&scene, &o), 0);
+    a = ask_from("10.9.0.1");
+    assert_int_equal(a.n, 2);
+    assert_int_equal(home_of(&a), 1);
+    o.regions.n = 0;
+    assert_int_equal(scene_configure(&scene, &o), 0);
+    assert_int_equal(ask_from(clients[0]).n, 6);
+    scene_fini(&scene);
+}
+
+/* ── EDNS Client Subnet ── */
+
+/* Of the option that the answer ends with; -1: there is none. */
+static int scope_told(size_t len)
+{
+    static const uint8_t head[] = {0, DNS_OPTION_SUBNET, 0};
+    /* without an address, else of three octets */
+    const uint8_t *at = memmem(scene.packet + len - 8, 8, head, sizeof(head));
+    at = at != NULL ? at : memmem(scene.packet + len - 11, 11, head, sizeof(head));
+    return at != NULL ? at[4 + SUBNET_SCOPE_AT] : -1;
+}
+
+static void test_client_subnet(void **state)
+{
+    begin();
+    struct scene_query q = {.from = "192.0.2.53", .subnet = "10.2.3.0/24", .has_edns = true};
+    for (int is_tcp = 0; is_tcp < 2; is_tcp++) {
+        q.is_tcp = is_tcp != 0;
+        struct asked a = ask(&q);
+        assert_int_equal(home_of(&a), 2);
+        assert_int_equal(scope_told(a.len), 16);
+    }
+    q.subnet = "10.0.0.0/8"; /* not specific enough */
+    assert_int_equal(scope_told(ask(&q).len), 16);
+    q.subnet = "0.0.0.0/0"; /* it is not to be told: the resolver is the client */
+    struct asked a = ask(&q);
+    assert_int_equal(a.n, 6);
+    assert_int_equal(scope_told(a.len), 0);
+    q.subnet = "10.2.3.0/24";
+    q.name = "no.service.local"; /* for everybody */
+    assert_int_equal(scope_told(ask(&q).len), 0);
+    q.name = NULL;
+    q.from = clients[1]; /* not believed */
+    a = ask(&q);
+    assert_int_equal(home_of(&a), 1);
+    assert_int_equal(scope_told(a.len), -1);
+    scene_fini(&scene);
+}
+
+static void test_malformed_subnet(void **state)
+{
+    static const struct {
+        const char *bytes;
+        uint8_t len;
+    } bad[] = {
+        {"\0\1\30\0\12\2", 6},       /* an octet is missing */
+        {"\0\1\30\0\12\2\3\0", 8},   /* one too many */
+        {"\0\1\30\10\12\2\3", 7},    /* a scope */
+        {"\0\1\27\0\12\2\3", 7},     /* bits behind the prefix */
+        {"\0\1\41\0\12\2\3\0\0", 9}, /* 33 bits */
+        {"\0\3\10\0\12", 5},         /* no family */
+        {"\0\1\30", 3},
+        {"\0\2\200\0\1\1\1\1\1\1\1\1\1\1\1\1\1\1\1\1\1", 21},
+    };
+    static const char *const from[] = {"192.0.2.53", "10.1.0.9"};
+    begin();
+    ask_from(clients[1]);
+    for (size_t i = 0; i < 2 * sizeof(bad) / sizeof(bad[0]); i++) {
+        uint8_t address[4], packet[DNS_UDP_MAX];
+        size_t len =
+            scene_query(packet, &(struct scene_query){.name = "web.service.local", .type = DNS_A, .has_edns = true});
+        struct wire_writer w = wire_writer(packet + len - 2, 64);
+        wire_write_u16(&w, (uint16_t)(4 + bad[i / 2].len));
+        wire_write_u16(&w, DNS_OPTION_SUBNET);
+        wire_write_u16(&w, bad[i / 2].len);
+        wire_write(&w, bad[i / 2].bytes, bad[i / 2].len);
+        inet_pton(AF_INET, from[i % 2], address);
+        struct answer_request rq = {.now_ms = scene.now_ms + SCENE_LAG_MS};
+        struct answer_item item = {.packet = packet,
+                                   .len = (size_t)(w.at - packet),
+                                   .cap = sizeof(packet),
+                                   .client = {.address = address, .len = 4}};
+        answer_batch(answers_reader(scene.answers, 0), &rq, &item, 1);
+        assert_int_equal(scene_header(packet).flags & DNS_RCODE_MASK, i % 2 == 0 ? DNS_FORMERR : DNS_NOERROR);
+    }
+    scene_fini(&scene);
+}
+
+/* ── without memory ── */
+
+static void test_without_memory(void **state)
+{
+    unsigned failures = 0;
+    for (unsigned n = 0;; n++) {
+        begin();
+        ask_from(clients[0]);
+        scene_report(&scene, "web", "eu1", CHECK_CRITICAL);
+        assert_false(is_built("web.service.local", clients[1]));
+        heap_fail_at(n);
+        int rc = scene_flush(&scene);
+        bool has_failed = heap_reset();
+        failures += has_failed;
+        assert_int_equal(rc, has_failed ? ERR_NOMEM : 0);
+        assert_int_equal(ask_from(clients[0]).n, 2);
+        for (int i = 0; i < 20; i++) {
+            struct asked a = ask_from(clients[1]);
+            assert_true(home_of(&a) > 0);
+        }
+        scene_fini(&scene);
+        if (!has_failed)
+            break;
+    }
+    assert_true(failures > 10);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(test_addresses),
+        cmocka_unit_test(test_clients_stay_at_home),
+        cmocka_unit_test(test_rotation_by_region),
+        cmocka_unit_test(test_built_for_who_asks),
+        cmocka_unit_test(test_spilling),
+        cmocka_unit_test(test_lost_instances_are_remembered),
+        cmocka_unit_test(test_ordinary_restarts_are_no_loss),
+        cmocka_unit_test(test_a_name_that_cools_is_still_found),
+        cmocka_unit_test(test_other_families),
+        cmocka_unit_test(test_in_no_region),
+        cmocka_unit_test(test_addresses_for_a_region),
+        cmocka_unit_test(test_addresses_while_spilling),
+        cmocka_unit_test(test_many_regions),
+        cmocka_unit_test(test_pick),
+        cmocka_unit_test(test_region_of_a_registration),
+        cmocka_unit_test(test_own_region_and_reload),
+        cmocka_unit_test(test_client_subnet),
+        cmocka_unit_test(test_malformed_subnet),
+        cmocka_unit_test(test_without_memory),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

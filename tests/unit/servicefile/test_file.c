@@ -1,0 +1,466 @@
+/* Service files: what is read, and every refusal with its line, the value at fault and what would be right. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include <cmocka.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "servicefile/file.h"
+
+static const struct description_limits limits = {.tags = 4, .meta = 4, .ports = 4, .checks = 4, .meta_bytes = 100};
+
+static int parse(const char *text, size_t len, const char *address, bool takes_leases, struct service_file *f,
+                 struct buf *warnings, struct err *e)
+{
+    /* The text ends at the end of its block, so that a sanitizer sees each read past it. */
+    char *copy = malloc(len + (len == 0));
+    assert_non_null(copy);
+    memcpy(copy, text, len);
+    const struct service_file_options o = {.label = "web.json",
+                                           .limits = &limits,
+                                           .address = address,
+                                           .address_option = "[registry] services_address",
+                                           .takes_leases = takes_leases,
+                                           .lease_default_ms = 7000};
+    *e = (struct err){.code = 0};
+    int rc = service_file_parse(copy, len, &o, f, warnings, e);
+    free(copy);
+    return rc;
+}
+
+/* One line for each instance: "web 10-0-0-5-80 10.0.0.5:80 w1 p0 #tag meta=x http:80 (check)". */
+static void show(const struct service_file *f, struct buf *out)
+{
+    char address[ADDRESS_TEXT_MAX];
+    for (size_t i = 0; i < f->n; i++) {
+        const struct description *d = f->items[i].desc;
+        buf_printf(out, "%u: %s %s %s %u w%u p%u", f->items[i].line, f->items[i].service, d->id,
+                   description_address(d, address), d->port, d->weight, d->priority);
+        if (d->lease_ms != 0)
+            buf_printf(out, " lease=%u", d->lease_ms);
+        for (size_t k = 0; k < d->n_tags; k++)
+            buf_printf(out, " #%s", d->more->tags[k]);
+        for (size_t k = 0; k < d->n_meta; k++)
+            buf_printf(out, " %s=%s", d->more->meta[k].key, d->more->meta[k].value);
+        for (size_t k = 0; k < d->n_ports; k++)
+            buf_printf(out, " %s:%u%s", d->more->ports[k].name, d->more->ports[k].number,
+                       d->more->ports[k].is_udp ? "/udp" : "");
+        for (size_t k = 0; k < d->n_checks; k++)
+            buf_printf(out, " (%s)", d->more->checks[k].text);
+        const struct description_regions *r = description_regions(d);
+        if (r->name != NULL)
+            buf_printf(out, " in %s", r->name);
+        for (size_t k = 0; k < r->n_addresses; k++)
+            buf_printf(out, " %s=%s", r->addresses[k].region, region_address_text(&r->addresses[k], address));
+        buf_puts(out, f->items[i].is_draining ? " draining" : "");
+        buf_puts(out, "\n");
+    }
+}
+
+static void gives_with(const char *text, const char *address, bool takes_leases, const char *expected,
+                       const char *warned)
+{
+    struct service_file f;
+    struct buf warnings, shown;
+    struct err e;
+    buf_init(&warnings, 0);
+    buf_init(&shown, 0);
+    if (parse(text, strlen(text), address, takes_leases, &f, &warnings, &e) != 0)
+        fail_msg("refused: %s", e.text);
+    show(&f, &shown);
+    assert_string_equal(buf_cstr(&shown), expected);
+    assert_string_equal(buf_cstr(&warnings), warned);
+    service_file_fini(&f);
+    buf_fini(&shown);
+    buf_fini(&warnings);
+}
+
+static void gives(const char *text, const char *expected)
+{
+    gives_with(text, NULL, false, expected, "");
+}
+
+static void refuses(const char *text, const char *expected)
+{
+    struct service_file f;
+    struct err e;
+    if (parse(text, strlen(text), NULL, false, &f, NULL, &e) == 0)
+        fail_msg("taken: %s", text);
+    assert_string_equal(e.text, expected);
+    assert_null(f.items);
+}
+
+/* ── what is read ── */
+
+static const char consul_file[] =
+    "{\n"
+    "  \"service\": {\n"
+    "    \"name\": \"redis\", \"id\": \"r1\", \"address\": \"10.0.0.7\", \"port\": 8000,\n"
+    "    \"tags\": [\"primary\"], \"meta\": {\"version\": \"7.2\"},\n"
+    "    \"weights\": {\"passing\": 10},\n"
+    "    \"checks\": [{\"http\": \"https://:5000/h\", \"method\": \"GET\",\n"
+    "        \"interval\": \"1m30s\", \"timeout\": \"1.5s\", \"tls_skip_verify\": true},\n"
+    "      {\"tcp\": \"10.0.0.7:8000\", \"success_before_passing\": 0,\n"
+    "        \"failures_before_critical\": 4},\n"
+    "      {\"ttl\": \"90s\"}]\n"
+    "  }\n"
+    "}\n";
+
+static void consul_definitions_are_read(void **state)
+{
+    gives(consul_file, "2: redis r1 10.0.0.7 8000 w10 p0 #primary version=7.2 "
+                       "(https://:5000/h interval=90s timeout=1500ms insecure=yes) "
+                       "(tcp://10.0.0.7:8000 rise=1 fall=4) (ttl 90s)\n");
+    gives("{\"services\": [{\"name\": \"a\", \"address\": \"1.1.1.1\", \"port\": 1},\n"
+          "{\"name\": \"b\", \"address\": \"1.1.1.1\", \"port\": \"2\"}]}",
+          "1: a 1-1-1-1-1 1.1.1.1 1 w1 p0\n2: b 1-1-1-1-2 1.1.1.1 2 w1 p0\n");
+}
+
+static void grpc_checks_are_read(void **state)
+{
+    gives(
+        "{\"service\": {\"name\": \"a\", \"address\": \"1.1.1.1\", \"port\": 1, \"checks\": [\n"
+        "{\"grpc\": \"10.0.0.7:8001/redis.Info\", \"grpc_use_tls\": false},\n"
+        "{\"GRPC\": \":8002\", \"GRPCUseTLS\": true, \"TLSSkipVerify\": true, \"Interval\": \"5s\"}]}}",
+        "1: a 1-1-1-1-1 1.1.1.1 1 w1 p0 (grpc://10.0.0.7:8001/redis.Info) (grpcs://:8002 interval=5s insecure=yes)\n");
+}
+
+static void names_of_the_http_interface_are_the_same_keys(void **state)
+{
+    gives("{\"Service\": {\"Name\": \"a\", \"ID\": \"x\", \"Address\": \"1.1.1.1\", \"Port\": 1, \"Tags\": null,"
+          " \"Weights\": {\"Passing\": 3, \"Warning\": 0}, \"EnableTagOverride\": false, \"Meta\": {},"
+          " \"Check\": {\"HTTP\": \"http://:1/\", \"Header\": {}, \"TLSSkipVerify\": false,"
+          " \"FailuresBeforeCritical\": 2}}}",
+          "1: a x 1.1.1.1 1 w3 p0 (http://:1/ fall=2)\n");
+}
+
+static void our_own_keys_are_read(void **state)
+{
+    gives(
+        "{\"services\": [{\"name\": \"a\", \"address\": \"1.1.1.1,2001:db8::1\", \"port\": 1, \"weight\": 7,"
+        " \"priority\": 2, \"ports\": {\"http\": 80, \"stats\": \"9/udp\"}, \"check\": \"tcp://:80 interval=1s\","
+        " \"checks\": [\"ttl 5s\", {\"tcp\": \":9\"}]}]}",
+        "1: a 1-1-1-1-1 1.1.1.1,2001:db8::1 1 w7 p2 http:80 stats:9/udp (tcp://:80 interval=1s) (ttl 5s) (tcp://:9)\n");
+    gives("{\"service\": {\"name\": \"a\", \"address\": \"1.1.1.1\", \"port\": 1,"
+          " \"ports\": [{\"name\": \"http\", \"port\": 80}]}}",
+          "1: a 1-1-1-1-1 1.1.1.1 1 w1 p0 http:80\n");
+}
+
+static void regions_are_read(void **state)
+{
+    gives("{\"services\": [{\"name\": \"a\", \"address\": \"1.1.1.1\", \"port\": 1, \"region\": \"EU-1\","
+          " \"region_addresses\": {\"office\": \"203.0.113.7\", \"us\": \"203.0.113.8\"}},\n"
+          "{\"name\": \"b\", \"address\": \"1.1.1.1\", \"port\": 1, \"locality\": {\"region\": \"us\"}}]}",
+          "1: a 1-1-1-1-1 1.1.1.1 1 w1 p0 in eu-1 office=203.0.113.7 us=203.0.113.8\n2: b 1-1-1-1-1 1.1.1.1 1 w1 p0 in "
+          "us\n");
+}
+
+static void lists_by_name_are_read(void **state)
+{
+    gives("{\"services\": {\n\"web\": [\"10.0.0.5:80\", \"[2001:db8::1]:80\",\n"
+          "  {\"address\": \"10.0.0.6\", \"port\": 80, \"tags\": [\"blue\"]}],\n\"db\": []}}",
+          "2: web 10-0-0-5-80 10.0.0.5 80 w1 p0\n2: web 2001-db8-0-0-0-0-0-1-80 2001:db8::1 80 w1 p0\n"
+          "3: web 10-0-0-6-80 10.0.0.6 80 w1 p0 #blue\n");
+    gives("{\"services\": {\"w\\u0065b\": [\"1.1.1.1:1\"]}}", "1: web 1-1-1-1-1 1.1.1.1 1 w1 p0\n");
+    gives("{}", "");
+}
+
+static void an_address_may_come_from_the_configuration(void **state)
+{
+    gives_with("{\"service\": {\"name\": \"a\", \"port\": 1}}", "10.9.9.9", false, "1: a 10-9-9-9-1 10.9.9.9 1 w1 p0\n",
+               "");
+    gives_with("{\"service\": {\"name\": \"a\", \"address\": \"\", \"port\": 1}}", "10.9.9.9", false,
+               "1: a 10-9-9-9-1 10.9.9.9 1 w1 p0\n", "");
+}
+
+static void what_a_backup_says(void **state)
+{
+    struct service_file f;
+    struct err e;
+    static const char text[] = "{\"backup\": {\"registry\": \"0a1b\", \"time\": \"2026-12-17T14:00:00Z\"},\n"
+                               "\"services\": {\"a\": [{\"address\": \"1.1.1.1\", \"port\": 1, \"draining\": true}]}}";
+    gives_with(text, NULL, true, "2: a 1-1-1-1-1 1.1.1.1 1 w1 p0 lease=7000 draining\n", "");
+    gives_with(text, NULL, false, "2: a 1-1-1-1-1 1.1.1.1 1 w1 p0\n",
+               "web.json:2: services.a[0].draining: means nothing: DRAIN drains the instance of a file\n");
+    assert_int_equal(parse(text, strlen(text), NULL, true, &f, NULL, &e), 0);
+    assert_string_equal(f.backup.registry, "0a1b");
+    assert_string_equal(f.backup.time, "2026-12-17T14:00:00Z");
+    service_file_fini(&f);
+    assert_string_equal(f.backup.registry, "");
+    static const char long_one[] = "{\"backup\": {\"registry\": \"0123456789012345678901234567890123456789\"}}";
+    assert_int_equal(parse(long_one, strlen(long_one), NULL, true, &f, NULL, &e), ERR_BADARG);
+    assert_string_equal(e.text, "web.json:1: backup.registry: more than 39 bytes");
+}
+
+static void leases_are_taken_where_they_mean_something(void **state)
+{
+    static const char text[] = "{\"services\": {\"a\": [{\"address\": \"1.1.1.1\", \"port\": 1, \"lease\": \"1m\"},"
+                               "\"1.1.1.1:2\", {\"address\": \"1.1.1.1\", \"port\": 3, \"lease\": \"0\"}]}}";
+    gives_with(text, NULL, true,
+               "1: a 1-1-1-1-1 1.1.1.1 1 w1 p0 lease=60000\n1: a 1-1-1-1-2 1.1.1.1 2 w1 p0 lease=7000\n"
+               "1: a 1-1-1-1-3 1.1.1.1 3 w1 p0\n",
+               "");
+    gives_with("{\"services\": {\"a\": [{\"address\": \"1.1.1.1\", \"port\": 1, \"lease\": \"1m\"}]}}", NULL, false,
+               "1: a 1-1-1-1-1 1.1.1.1 1 w1 p0\n",
+               "web.json:1: services.a[0].lease: means nothing: the instances of a file are permanent\n");
+}
+
+static void what_has_no_meaning_is_said_once(void **state)
+{
+    gives_with(
+        "{\"services\": [{\"name\": \"a\", \"address\": \"1.1.1.1\", \"port\": 1,\n\"connect\": {\"native\": true},"
+        " \"check\": {\"name\": \"n\", \"tcp\": \":1\", \"deregister_critical_service_after\": \"90m\"}},\n"
+        "{\"name\": \"b\", \"address\": \"1.1.1.1\", \"port\": 1, \"connect\": {\"native\": true}, \"weights\": "
+        "{\"warning\": 2},"
+        " \"check\": \"tcp://:1 remove=1m\"}]}",
+        NULL, false,
+        "1: a 1-1-1-1-1 1.1.1.1 1 w1 p0 (tcp://:1 remove=90m)\n3: b 1-1-1-1-1 1.1.1.1 1 w1 p0 (tcp://:1 remove=1m)\n",
+        "web.json:2: services[0].connect: \"connect\" means nothing here and is ignored\n"
+        "web.json:2: services[0].check.name: \"name\" means nothing here and is ignored\n"
+        "web.json:2: services[0].check: to remove the instance (deregister_critical_service_after) means nothing: "
+        "it stays while its file has it\n"
+        "web.json:3: services[1].weights.warning: \"warning\" means nothing here and is ignored\n");
+}
+
+/* ── what is refused ── */
+
+#define ONE(more)      "{\"services\": [\n{\"name\": \"a\", \"address\": \"1.1.1.1\", \"port\": 1,\n" more "}]}"
+#define CHECK(members) ONE("\"check\": {" members "}")
+
+static void text_that_is_no_json(void **state)
+{
+    refuses("", "web.json:1: this is not JSON: '[' or '{' expected near end of file");
+    refuses("{\n\"service\": {\n\"name\": }", "web.json:3: this is not JSON: unexpected token near '}'");
+    refuses("{\"service\": {\"name\": \"a\",\n\"name\": \"b\"}}", "web.json:2: duplicate object key near '\"name\"'");
+    refuses("[1]", "web.json:1: {\"service\": {...}} or {\"services\": ...} is expected");
+    refuses("{}\n{}", "web.json:2: this is not JSON: end of file expected near '{'");
+}
+
+static void a_zero_byte(void **state)
+{
+    static const char text[] = "{\"service\":\nnull\0}";
+    struct service_file f;
+    struct err e;
+    assert_int_equal(parse(text, sizeof(text) - 1, NULL, false, &f, NULL, &e), ERR_BADARG);
+    assert_string_equal(e.text, "web.json:2: this is not JSON: there is a zero byte");
+}
+
+static void forms_that_are_none(void **state)
+{
+    refuses("{\"service\": []}", "web.json:1: service: an object is expected; \"services\" takes a list");
+    refuses("{\"services\": 1}",
+            "web.json:1: services: a list of services, or {\"NAME\": [its instances]} is expected");
+    refuses("{\n\"servics\": []}", "web.json:2: servics: unknown key of a service file; did you mean \"service\"?");
+    refuses("{\"datacenter\": \"x\"}",
+            "web.json:1: datacenter: unknown key of a service file; rollcall-services(5) has all of them");
+    refuses("{\"check\": {\"tcp\": \":1\"}}", "web.json:1: check: put it into the service that it is for");
+    refuses("{\"services\": {\"a.b\": []}}",
+            "web.json:1: services.a.b: service \"a.b\": a name is 1 to 62 letters, digits, '-' and '_', beginning and "
+            "ending with a letter or digit");
+    refuses("{\"services\": {\"a\": {}}}",
+            "web.json:1: services.a: a list of its instances is expected, as [\"10.0.0.5:8080\"]");
+    refuses("{\"services\": {\"a\": [5]}}", "web.json:1: services.a[0]: \"ADDRESS:PORT\" or an object is expected");
+    refuses("{\"services\": {\"a\": [\"2001:db8::1:80\"]}}",
+            "web.json:1: services.a[0]: \"2001:db8::1:80\": ADDRESS:PORT or [IPv6]:PORT is expected");
+    refuses("{\"services\": {\"a\": [\"1.1.1.1:1\",\n\"1.1.1.1:99999\"]}}",
+            "web.json:2: services.a[1]: port \"99999\": a number from 0 to 65535 is expected");
+    refuses("{\"services\": {\"a\": [{\"name\": \"a\"}]}}",
+            "web.json:1: services.a[0].name: the name stands before the list already: leave it out");
+}
+
+static void instances_that_are_wrong(void **state)
+{
+    refuses("{\"services\": [\n{\"address\": \"1.1.1.1\", \"port\": 1}]}",
+            "web.json:2: services[0]: \"name\" is missing: the name of the service");
+    refuses(
+        "{\"service\": {\"name\": \"a\", \"port\": 1}}",
+        "web.json:1: service: \"address\" is missing; [registry] services_address would be that of all without one");
+    refuses("{\"service\": {\"name\": \"a\", \"address\": \"1.1.1.1\"}}",
+            "web.json:1: service: \"port\" is missing; a number from 0 to 65535 is expected");
+    refuses("{\"service\": {\"name\": \"a\", \"address\": \"1.1.1.1\",\n\"port\": \"80a\"}}",
+            "web.json:2: service.port: port \"80a\": a number from 0 to 65535 is expected");
+    refuses("{\"service\": {\"name\": \"a\", \"address\": \"1.1.1.1\", \"port\": 1.5}}",
+            "web.json:1: service.port: a whole number is expected");
+    refuses("{\"service\": {\"name\": \"a\", \"port\": 1,\n\"address\": \"10.0\"}}",
+            "web.json:2: service.address: address \"10.0\": an IPv4 address, an IPv6 address, both as v4,v6, or the "
+            "name of a host is "
+            "expected");
+    refuses(ONE("\"id\": \"a:1\""),
+            "web.json:3: services[0].id: id \"a:1\": an id is 1 to 63 letters, digits and hyphens, "
+            "beginning and ending with a letter or digit");
+    refuses(ONE("\"tags\": [\"x\",\n\"tcp\"]"),
+            "web.json:4: services[0].tags[1]: tag \"tcp\" is reserved: _tcp and _udp have a meaning in DNS");
+    refuses(ONE("\"tags\": \"x\""), "web.json:3: services[0].tags: a list of texts is expected");
+    refuses(ONE("\"tags\": [1]"), "web.json:3: services[0].tags[0]: a text in quotes is expected");
+    refuses(ONE("\"tags\": [\"a\",\"b\",\"c\",\"d\",\n\"e\"]"),
+            "web.json:4: services[0].tags[4]: 5 tags are too many: at most 4");
+    refuses(ONE("\"meta\": {\"a\": \"b\",\n\"c\": 1}"), "web.json:4: services[0].meta.c: a text in quotes is expected");
+    refuses(ONE("\"meta\": {\"a=\": \"b\"}"),
+            "web.json:3: services[0].meta.a=: metadata key \"a=\": printable ASCII without '=' is expected");
+    refuses(ONE("\"weight\": 0"), "web.json:3: services[0].weight: WEIGHT \"0\": a number from 1 to 65535 is expected");
+    refuses(ONE("\"weight\": 1, \"weights\": {\"passing\": 1}"),
+            "web.json:3: services[0].weights.passing: the weight is given twice, by \"weight\" and by \"weights\"");
+    refuses(ONE("\"weights\": {\"passing\": 0}"),
+            "web.json:3: services[0].weights.passing: WEIGHT \"0\": a number from 1 to 65535 is expected");
+    refuses(ONE("\"priority\": 70000"),
+            "web.json:3: services[0].priority: PRIORITY \"70000\": a number from 0 to 65535 is expected");
+    refuses(
+        ONE("\"ports\": {\"http\": 1,\n\"x\": \"1/sctp\"}"),
+        "web.json:4: services[0].ports.x: port \"1/sctp\" of \"x\": a number, number/tcp or number/udp is expected");
+    refuses(ONE("\"ports\": [1]"),
+            "web.json:3: services[0].ports[0]: {\"name\": \"http\", \"port\": 8080} is expected");
+    refuses(ONE("\"region\": \"a\", \"locality\": {\n\"region\": \"a\"}"),
+            "web.json:4: services[0].locality.region: the region is given twice, by \"region\" and by \"locality\"");
+    refuses(ONE("\"locality\": \"a\""), "web.json:3: services[0].locality: {\"region\": \"NAME\"} is expected");
+    refuses(ONE("\"region\": \"a b\", \"tags\": [\"x\"]"), "web.json:3: services[0].region: region \"a b\": a name is "
+                                                           "1 to 63 letters, digits, '-', '_' and '.', beginning and "
+                                                           "ending with a letter or digit");
+    refuses(ONE("\"region_addresses\": []"),
+            "web.json:3: services[0].region_addresses: {\"REGION\": \"ADDRESS\"} is expected");
+    refuses(ONE("\"region_addresses\": {\"a\": \"1.1.1.2\",\n\"b\": \"db.example.com\"}"),
+            "web.json:4: services[0].region_addresses.b: address \"db.example.com\" for region \"b\": an address is "
+            "expected, no "
+            "name of a host");
+    refuses(ONE("\"lease\": \"soon\""),
+            "web.json:3: services[0].lease: \"soon\" is no duration; \"500ms\", \"10s\" or \"1m30s\" are some");
+    refuses(ONE("\"meta\": {\"k\": \"]}\\\"\\\\\", \"\\\"\": \"{\"},\n\"weight\": -1"),
+            "web.json:4: services[0].weight: WEIGHT \"-1\": a number from 1 to 65535 is expected");
+    refuses(ONE("\"prots\": {}"), "web.json:3: services[0].prots: unknown key of a service; did you mean \"ports\"?");
+    refuses(ONE("\"Port\": 2"), "web.json:3: services[0].Port: given twice; it is the same key as \"port\"");
+    refuses(ONE("\"socket_path\": \"/x\""),
+            "web.json:3: services[0].socket_path: an instance has an address and a port; a "
+            "socket of one machine cannot be found by DNS");
+    refuses("{\"services\": {\"web_a\": [{\"address\": \"1.1.1.1\", \"port\": 1, \"id\": \"x\"}],\n"
+            "\"Web-A\": [{\"address\": \"1.1.1.1\", \"port\": 2, \"id\": \"X\"}]}}",
+            "web.json:2: instance \"X\" of service \"Web-A\" is in line 1 already");
+}
+
+static void checks_that_are_wrong(void **state)
+{
+    refuses(ONE("\"check\": 1"),
+            "web.json:3: services[0].check: an object with \"http\", \"tcp\", \"grpc\" or \"ttl\", or a text as "
+            "\"http://:8080/healthz interval=10s\" is expected");
+    refuses(CHECK(""), "web.json:3: services[0].check: \"http\", \"tcp\", \"grpc\" or \"ttl\" is missing");
+    refuses(
+        CHECK("\"tcp\": \":1\", \"http\": \"http://:1/\""),
+        "web.json:3: services[0].check.http: one check has one of \"http\", \"tcp\", \"grpc\" or \"ttl\"; make a list "
+        "of \"checks\" for more");
+    refuses(
+        ONE("\"checks\": [\"tcp://:1\",\n\"tcp://:0\"]"),
+        "web.json:4: services[0].checks[1]: check \"tcp://:0\": a port from 1 to 65535 is expected after the colon");
+    refuses(CHECK("\"http\": \"http://:1/ interval=1s\""),
+            "web.json:3: services[0].check.http: \"http://:1/ interval=1s\": one word without blanks is expected");
+    refuses(CHECK("\"http\": \"ftp://x\""),
+            "web.json:3: services[0].check.http: \"ftp://x\": http://... or https://... is expected");
+    refuses(
+        CHECK("\"http\": \"http://:1/\",\n\"method\": \"POST\""),
+        "web.json:4: services[0].check.method: \"POST\": checks send GET; for another request define a [script NAME]");
+    refuses(CHECK("\"http\": \"http://:1/\", \"header\": {\"a\": [\"b\"]}"),
+            "web.json:3: services[0].check.header: http checks send a plain GET: for another request define a [script "
+            "NAME]");
+    refuses(
+        CHECK("\"args\": [\"/bin/x\"]"),
+        "web.json:3: services[0].check.args: a file cannot bring a command: define [script NAME] in the configuration "
+        "and write \"check\": \"script:NAME\"");
+    refuses(CHECK("\"ScriptArgs\": [\"/bin/x\"]"),
+            "web.json:3: services[0].check.ScriptArgs: a file cannot bring a command: define [script NAME] in the "
+            "configuration and write \"check\": \"script:NAME\"");
+    refuses(CHECK("\"udp\": \":1\""),
+            "web.json:3: services[0].check.udp: no such check here: there are \"http\", \"tcp\", \"grpc\" "
+            "or \"ttl\", and \"script:NAME\"");
+    refuses(CHECK("\"tcp\": \":1\", \"intervall\": \"1s\""),
+            "web.json:3: services[0].check.intervall: unknown key of a check; did you mean \"interval\"?");
+    refuses(CHECK("\"tcp\": \":1\", \"interval\": 10"),
+            "web.json:3: services[0].check.interval: a text in quotes is expected");
+    refuses(
+        CHECK("\"tcp\": \":1\", \"interval\": \"1m30\""),
+        "web.json:3: services[0].check.interval: \"1m30\" is no duration; \"500ms\", \"10s\" or \"1m30s\" are some");
+    refuses(
+        CHECK("\"tcp\": \":1\", \"interval\": \"1.0005s\""),
+        "web.json:3: services[0].check.interval: \"1.0005s\" is no duration; \"500ms\", \"10s\" or \"1m30s\" are some");
+    refuses(CHECK("\"tcp\": \":1\", \"success_before_passing\": \"2 remove=1m\""),
+            "web.json:3: services[0].check.success_before_passing: 2 remove=1m: a number from 0 to 100 is expected");
+    refuses(CHECK("\"ttl\": \"10s\", \"interval\": \"10s\""),
+            "web.json:3: services[0].check: check: \"interval\" is no option of ttl checks; they know remove, each as "
+            "key=value");
+}
+
+/* ── odd sizes ── */
+
+static void each_prefix_is_refused_with_a_line(void **state)
+{
+    const size_t len = sizeof(consul_file) - 2; /* without the last newline */
+    for (size_t n = 0; n < len; n++) {
+        struct service_file f;
+        struct err e;
+        unsigned line, lines = 1;
+        for (size_t i = 0; i < n; i++)
+            lines += consul_file[i] == '\n';
+        assert_int_equal(parse(consul_file, n, NULL, false, &f, NULL, &e), ERR_BADARG);
+        assert_int_equal(sscanf(e.text, "web.json:%u: this is not JSON", &line), 1);
+        assert_in_range(line, 1, lines);
+    }
+}
+
+static void deep_nesting_is_refused(void **state)
+{
+    struct service_file f;
+    struct err e;
+    struct buf text;
+    buf_init(&text, 0);
+    buf_puts(&text, "{\"service\": {\"name\": \"a\", \"address\": \"1.1.1.1\", \"port\": 1, \"proxy\": ");
+    for (int i = 0; i < 100000; i++)
+        buf_putc(&text, '[');
+    assert_int_equal(parse(buf_cstr(&text), text.len, NULL, false, &f, NULL, &e), ERR_BADARG);
+    assert_string_equal(e.text, "web.json:1: this is not JSON: maximum parsing depth reached near '['");
+    buf_fini(&text);
+}
+
+static void many_instances_are_read_and_too_many_bytes_refused(void **state)
+{
+    struct service_file f;
+    struct err e;
+    struct buf text;
+    buf_init(&text, 0);
+    buf_puts(&text, "{\"services\": {\"a\": [\n");
+    for (unsigned i = 0; i < 20000; i++)
+        buf_printf(&text, "\"10.1.%u.%u:80\"%s\n", i / 256, i % 256, i < 19999 ? "," : "]}}");
+    assert_int_equal(parse(buf_cstr(&text), text.len, NULL, false, &f, NULL, &e), 0);
+    assert_int_equal(f.n, 20000);
+    assert_int_equal(f.items[19999].line, 20001);
+    service_file_fini(&f);
+    while (text.len <= SERVICE_FILE_MAX)
+        buf_puts(&text, "                                                                                ");
+    assert_int_equal(parse(buf_cstr(&text), text.len, NULL, false, &f, NULL, &e), ERR_LIMIT);
+    assert_string_equal(e.text, "web.json: more than 16777216 bytes");
+    buf_fini(&text);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(consul_definitions_are_read),
+        cmocka_unit_test(grpc_checks_are_read),
+        cmocka_unit_test(names_of_the_http_interface_are_the_same_keys),
+        cmocka_unit_test(our_own_keys_are_read),
+        cmocka_unit_test(regions_are_read),
+        cmocka_unit_test(lists_by_name_are_read),
+        cmocka_unit_test(an_address_may_come_from_the_configuration),
+        cmocka_unit_test(what_a_backup_says),
+        cmocka_unit_test(leases_are_taken_where_they_mean_something),
+        cmocka_unit_test(what_has_no_meaning_is_said_once),
+        cmocka_unit_test(text_that_is_no_json),
+        cmocka_unit_test(a_zero_byte),
+        cmocka_unit_test(forms_that_are_none),
+        cmocka_unit_test(instances_that_are_wrong),
+        cmocka_unit_test(checks_that_are_wrong),
+        cmocka_unit_test(each_prefix_is_refused_with_a_line),
+        cmocka_unit_test(deep_nesting_is_refused),
+        cmocka_unit_test(many_instances_are_read_and_too_many_bytes_refused),
+    };
+    return cmocka_run_group_tests_name("service_file", tests, NULL, NULL);
+}

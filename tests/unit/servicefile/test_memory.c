@@ -1,0 +1,77 @@
+/* Out of memory while a service file is read: each allocation refused once, jansson's among them, and all from one on.
+ */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include <cmocka.h>
+#include <jansson.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "servicefile/file.h"
+#include "tests/lib/c/heap.h"
+
+static const struct description_limits limits = {.tags = 4, .meta = 4, .ports = 4, .checks = 4, .meta_bytes = 100};
+static const char good[] =
+    "{\"services\": {\"a\": [\"1.1.1.1:1\", {\"address\": \"1.1.1.1\", \"port\": 2, \"tags\": [\"t\"],"
+    " \"meta\": {\"k\": \"v\"}, \"ports\": {\"http\": 1}, \"check\": \"tcp://:1\","
+    " \"checks\": [{\"ttl\": \"1m30s\"}]}]}}";
+static const char bad[] =
+    "{\"services\": {\"a\": [{\"address\": \"1.1.1.1\", \"port\": 2, \"tags\": [\"t\", \"tcp\"]}]}}";
+
+static void *take(size_t size)
+{
+    return malloc(size);
+}
+
+static void give(void *p)
+{
+    free(p);
+}
+
+static void sweep(void (*refuse)(unsigned n), const char *text, size_t len, int at_last)
+{
+    const struct service_file_options o = {.label = "f", .limits = &limits};
+    unsigned n = 0;
+    for (;; n++) {
+        struct service_file f;
+        struct err e = {.code = 0};
+        long live = heap_live();
+        refuse(n);
+        int rc = service_file_parse(text, len, &o, &f, NULL, &e);
+        bool is_through = !heap_reset();
+        /* A string that finds no memory is a wrong token to jansson. */
+        bool is_said_otherwise = !is_through && strstr(e.text, "this is not JSON") != NULL;
+        assert_int_equal(rc, is_through ? at_last : is_said_otherwise ? ERR_BADARG : ERR_NOMEM);
+        service_file_fini(&f);
+        assert_int_equal(heap_live(), live);
+        if (is_through)
+            break;
+        assert_true(is_said_otherwise || strcmp(e.text, "out of memory") == 0);
+    }
+    assert_true(n >= 20);
+}
+
+static void each_allocation_refused_once(void **state)
+{
+    sweep(heap_fail_at, good, sizeof(good) - 1, 0);
+    sweep(heap_fail_at, bad, sizeof(bad) - 1, ERR_BADARG);
+}
+
+static void all_allocations_refused_from_one_on(void **state)
+{
+    sweep(heap_fail_from, good, sizeof(good) - 1, 0);
+    sweep(heap_fail_from, bad, sizeof(bad) - 1, ERR_BADARG);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(each_allocation_refused_once),
+        cmocka_unit_test(all_allocations_refused_from_one_on),
+    };
+    json_set_alloc_funcs(take, give);
+    return cmocka_run_group_tests_name("service_file memory", tests, NULL, NULL);
+}

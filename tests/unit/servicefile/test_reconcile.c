@@ -1,0 +1,296 @@
+/* From what files say to what is placed and taken away. The sink writes lines; one service name is refused. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include <cmocka.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "servicefile/reconcile.h"
+#include "tests/lib/c/heap.h"
+
+static const struct description_limits limits = {.tags = 4, .meta = 4, .ports = 4, .checks = 4, .meta_bytes = 100};
+
+struct fixture {
+    struct placed *p;
+    struct buf out;
+    char refused[64];     /* the service that cannot be placed */
+    char frees[64];       /* and the one that, once placed, ends that */
+    const char *names[8]; /* of the files that are there, for placed_drop */
+    unsigned fail_at;     /* the call of the sink that finds no memory; 0: none */
+};
+
+static int no_memory(struct fixture *f)
+{
+    return f->fail_at > 0 && --f->fail_at == 0 ? ERR_NOMEM : 0;
+}
+
+static int on_place(void *arg, const struct service_file_item *item, const char *file, struct err *e)
+{
+    struct fixture *f = arg;
+    if (no_memory(f) != 0)
+        return ERR_NOMEM;
+    if (strcmp(item->service, f->refused) == 0)
+        return err_set(e, ERR_BADARG, "cannot be");
+    if (strcmp(item->service, f->frees) == 0)
+        f->refused[0] = '\0';
+    buf_printf(&f->out, "+%s/%s:%u(%s) ", item->service, item->desc->id, item->desc->port, file);
+    return 0;
+}
+
+static int on_take(void *arg, const char *service, const char *id)
+{
+    struct fixture *f = arg;
+    if (no_memory(f) != 0)
+        return ERR_NOMEM;
+    buf_printf(&f->out, "-%s/%s ", service, id);
+    return 0;
+}
+
+static void on_tell(void *arg, const char *text)
+{
+    buf_printf(&((struct fixture *)arg)->out, "!%s ", text);
+}
+
+static bool has(void *arg, const char *name)
+{
+    struct fixture *f = arg;
+    for (size_t i = 0; i < sizeof(f->names) / sizeof(f->names[0]) && f->names[i] != NULL; i++)
+        if (strcmp(f->names[i], name) == 0)
+            return true;
+    return false;
+}
+
+static void gone(void *arg, const char *name)
+{
+    buf_printf(&((struct fixture *)arg)->out, "gone:%s ", name);
+}
+
+/* Items as "web/a:80 web/b:81". */
+static int put(struct fixture *f, const char *name, const char *items)
+{
+    struct buf text;
+    struct service_file content;
+    struct err e;
+    bool is_new;
+    char service[32], id[32];
+    unsigned port;
+    int len;
+    const struct service_file_options o = {.label = name, .limits = &limits};
+    heap_suspend();
+    buf_init(&text, 0);
+    buf_puts(&text, "{\"services\": [");
+    for (const char *at = items; sscanf(at, " %31[^/]/%31[^:]:%u%n", service, id, &port, &len) == 3; at += len)
+        buf_printf(&text, "%s{\"name\": \"%s\", \"id\": \"%s\", \"address\": \"10.0.0.1\", \"port\": %u}\n",
+                   at == items ? "" : ",", service, id, port);
+    buf_puts(&text, "]}");
+    int rc = service_file_parse(buf_cstr(&text), text.len, &o, &content, NULL, &e);
+    assert_int_equal(rc, 0);
+    buf_fini(&text);
+    heap_resume();
+    return placed_put(f->p, name, 1, &content, &is_new);
+}
+
+static int apply(struct fixture *f)
+{
+    const struct placed_sink sink = {.arg = f, .place = on_place, .take = on_take, .tell = on_tell};
+    return placed_apply(f->p, &sink);
+}
+
+static void expect(struct fixture *f, const char *what)
+{
+    assert_int_equal(apply(f), 0);
+    assert_string_equal(buf_cstr(&f->out), what);
+    buf_reset(&f->out);
+}
+
+static void expect_counts(const struct fixture *f, unsigned files, unsigned bad, unsigned instances)
+{
+    struct placed_counts n;
+    placed_counts(f->p, &n);
+    assert_int_equal(n.files, files);
+    assert_int_equal(n.files_bad, bad);
+    assert_int_equal(n.instances, instances);
+}
+
+static void drop(struct fixture *f)
+{
+    placed_drop(f->p, has, gone, f);
+}
+
+static int setup(void **state)
+{
+    struct fixture *f = calloc(1, sizeof(*f));
+    assert_non_null(f);
+    buf_init(&f->out, 0);
+    assert_int_equal(placed_new(&f->p), 0);
+    *state = f;
+    return 0;
+}
+
+static int teardown(void **state)
+{
+    struct fixture *f = *state;
+    placed_free(f->p);
+    buf_fini(&f->out);
+    free(f);
+    return 0;
+}
+
+#define PUT(name, items) assert_int_equal(put(f, name, items), 0)
+
+static void only_differences_are_carried_out(void **state)
+{
+    struct fixture *f = *state;
+    PUT("w.json", "web/a:80 web/b:80");
+    expect(f, "+web/a:80(w.json) +web/b:80(w.json) ");
+    expect(f, "");
+    PUT("w.json", "web/b:81 web/c:80 Web/D:80");
+    expect(f, "-web/a +web/b:81(w.json) +web/c:80(w.json) +Web/D:80(w.json) ");
+    expect_counts(f, 1, 0, 3);
+    PUT("w.json", "web/c:80 WEB/D:80");
+    expect(f, "-web/b ");
+    drop(f);
+    expect(f, "gone:w.json -web/c -WEB/D ");
+    expect_counts(f, 0, 0, 0);
+}
+
+static void a_file_that_is_renamed_changes_nothing_but_its_name(void **state)
+{
+    struct fixture *f = *state;
+    PUT("b.json", "web/a:80");
+    expect(f, "+web/a:80(b.json) ");
+    PUT("a.json", "web/a:80");
+    f->names[0] = "a.json";
+    drop(f);
+    expect(f, "gone:b.json +web/a:80(a.json) ");
+    expect_counts(f, 1, 0, 1);
+}
+
+static void the_first_in_the_order_of_names_has_an_instance(void **state)
+{
+    struct fixture *f = *state;
+    PUT("b.json", "web/a:80 web/b:80");
+    expect(f, "+web/a:80(b.json) +web/b:80(b.json) ");
+    PUT("a.json", "db/x:1 web/a:90");
+    expect(f, "!b.json:1: instance \"a\" of service \"web\" is in a.json:2 already, which comes first "
+              "+db/x:1(a.json) +web/a:90(a.json) ");
+    expect_counts(f, 2, 1, 3);
+    f->names[0] = "b.json";
+    drop(f);
+    expect(f, "gone:a.json -db/x +web/a:80(b.json) ");
+    expect_counts(f, 1, 0, 2);
+}
+
+static void a_file_that_is_spoilt_keeps_what_it_said(void **state)
+{
+    struct fixture *f = *state;
+    PUT("w.json", "web/a:80");
+    expect(f, "+web/a:80(w.json) ");
+    assert_true(placed_is_read(f->p, "w.json", 1));
+    assert_int_equal(placed_spoil(f->p, "w.json", 2), 0);
+    assert_true(placed_is_read(f->p, "w.json", 2));
+    assert_int_equal(placed_says(f->p, "w.json"), 1);
+    expect(f, "");
+    expect_counts(f, 1, 1, 1);
+    PUT("w.json", "");
+    expect(f, "-web/a ");
+    expect_counts(f, 1, 0, 0);
+    assert_int_equal(placed_spoil(f->p, "new.json", 3), 0);
+    assert_int_equal(placed_says(f->p, "new.json"), 0);
+    expect_counts(f, 2, 1, 0);
+    drop(f);
+    expect(f, "gone:new.json gone:w.json ");
+    assert_false(placed_is_read(f->p, "w.json", 1));
+}
+
+static void what_cannot_be_placed_is_asked_for_again(void **state)
+{
+    struct fixture *f = *state;
+    PUT("w.json", "api/a:80 web/a:80");
+    strcpy(f->refused, "web");
+    expect(f, "+api/a:80(w.json) !w.json:2: cannot be ");
+    expect_counts(f, 1, 1, 1);
+    f->refused[0] = '\0';
+    expect(f, "+web/a:80(w.json) ");
+    expect_counts(f, 1, 0, 2);
+    /* what the file said before of the instance holds */
+    strcpy(f->refused, "web");
+    PUT("w.json", "api/a:80 web/a:81");
+    expect(f, "!w.json:2: cannot be ");
+    expect_counts(f, 1, 1, 2);
+    drop(f);
+    expect(f, "gone:w.json -api/a -web/a ");
+}
+
+static void what_is_in_the_way_may_move_in_the_same_apply(void **state)
+{
+    struct fixture *f = *state;
+    strcpy(f->refused, "api");
+    strcpy(f->frees, "web");
+    PUT("w.json", "api/a:80 web/a:80");
+    expect(f, "+web/a:80(w.json) +api/a:80(w.json) ");
+    expect_counts(f, 1, 0, 2);
+}
+
+static void nothing_holds_of_a_file_that_is_gone(void **state)
+{
+    struct fixture *f = *state;
+    PUT("a.json", "web/a:80");
+    expect(f, "+web/a:80(a.json) ");
+    PUT("b.json", "web/a:81");
+    strcpy(f->refused, "web");
+    f->names[0] = "b.json";
+    drop(f);
+    expect(f, "gone:a.json !b.json:1: cannot be -web/a ");
+    expect_counts(f, 1, 1, 0);
+}
+
+/* Whatever fails, repeating it ends where it would have ended at once. */
+static void memory_that_is_short(void **state)
+{
+    struct fixture *f = *state;
+    for (unsigned n = 1; n < 8; n++) {
+        PUT("w.json", "web/a:80 web/b:80 web/c:80");
+        while (apply(f) != 0)
+            ;
+        buf_reset(&f->out);
+        PUT("w.json", "web/b:81 web/d:80");
+        f->fail_at = n;
+        (void)apply(f);
+        f->fail_at = 0;
+        assert_int_equal(apply(f), 0);
+        assert_string_equal(buf_cstr(&f->out), "-web/a -web/c +web/b:81(w.json) +web/d:80(w.json) ");
+        buf_reset(&f->out);
+        expect(f, "");
+    }
+    for (unsigned n = 0;; n++) {
+        heap_fail_at(n);
+        int rc = put(f, "x.json", "db/a:1");
+        if (rc == 0)
+            rc = apply(f);
+        bool is_through = !heap_reset();
+        assert_int_equal(rc, is_through ? 0 : ERR_NOMEM);
+        if (is_through)
+            break;
+    }
+    expect_counts(f, 2, 0, 3);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test_setup_teardown(only_differences_are_carried_out, setup, teardown),
+        cmocka_unit_test_setup_teardown(a_file_that_is_renamed_changes_nothing_but_its_name, setup, teardown),
+        cmocka_unit_test_setup_teardown(the_first_in_the_order_of_names_has_an_instance, setup, teardown),
+        cmocka_unit_test_setup_teardown(a_file_that_is_spoilt_keeps_what_it_said, setup, teardown),
+        cmocka_unit_test_setup_teardown(what_cannot_be_placed_is_asked_for_again, setup, teardown),
+        cmocka_unit_test_setup_teardown(what_is_in_the_way_may_move_in_the_same_apply, setup, teardown),
+        cmocka_unit_test_setup_teardown(nothing_holds_of_a_file_that_is_gone, setup, teardown),
+        cmocka_unit_test_setup_teardown(memory_that_is_short, setup, teardown),
+    };
+    return cmocka_run_group_tests_name("placed", tests, NULL, NULL);
+}

@@ -1,0 +1,4 @@
+unit_tests += \
+	tests/unit/store/test_sqlite
+
+tests_unit_store_test_sqlite_LDADD = $(IO_LIBS) $(CMOCKA_LIBS)

@@ -1,0 +1,650 @@
+/* What is particular to the store in a file: the many ways in which a file can be wrong, what a restart learns from it,
+ * and a disk that fails while the server runs. What every store does is in tests/conformance. */
+#include "config.h" /* _GNU_SOURCE */
+
+#include <stdarg.h>
+#include <stddef.h>
+#include <setjmp.h>
+#include <fcntl.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+#include <cmocka.h>
+#include <sqlite3.h>
+
+#include "base/clock.h"
+#include "registry/description.h"
+#include "registry/registry.h"
+#include "store/io/sqlite.h"
+
+#define POLLS_MAX 100000 /* of 1 ms: a disk may have much else to do */
+
+struct fixture {
+    struct store *store;
+    char folder[64], path[128], other[128];
+    uint64_t ticket;
+};
+
+static void wake(void *arg)
+{
+}
+
+static int try_open(struct fixture *f, struct err *e)
+{
+    e->text[0] = '\0';
+    return store_sqlite.open(f->path, wake, f, &f->store, e);
+}
+
+static void open_store(struct fixture *f)
+{
+    struct err e;
+    if (try_open(f, &e) != 0)
+        fail_msg("%s", e.text);
+}
+
+static void close_store(struct fixture *f)
+{
+    store_sqlite.close(f->store);
+    f->store = NULL;
+}
+
+/* It is refused with that code, by a text that names the file and has `word` in it; the file is as it was. */
+static void refuse_open(struct fixture *f, int code, const char *word)
+{
+    struct err e;
+    struct stat before = {0}, after = {0};
+    (void)stat(f->path, &before);
+    int rc = try_open(f, &e);
+    if (rc != code || strstr(e.text, word) == NULL || strstr(e.text, f->path) == NULL || strstr(e.text, "***") != NULL)
+        fail_msg("code %d, \"%s\"; expected %d with \"%s\"", rc, e.text, code, word);
+    (void)stat(f->path, &after);
+    assert_true(before.st_size == after.st_size && before.st_mtim.tv_nsec == after.st_mtim.tv_nsec);
+    f->store = NULL;
+}
+
+static int setup(void **state)
+{
+    struct fixture *f = calloc(1, sizeof(*f));
+    assert_non_null(f);
+    strcpy(f->folder, "/tmp/rollcall-store-XXXXXX");
+    assert_non_null(mkdtemp(f->folder));
+    snprintf(f->path, sizeof(f->path), "%s/registry.db", f->folder);
+    snprintf(f->other, sizeof(f->other), "%s/elsewhere", f->folder);
+    *state = f;
+    return 0;
+}
+
+static int teardown(void **state)
+{
+    struct fixture *f = *state;
+    static const char *const ends[] = {"", ".lock", "-wal", "-shm", "-journal"};
+    store_sqlite.close(f->store);
+    for (size_t i = 0; i < sizeof(ends) / sizeof(ends[0]); i++) {
+        char path[160];
+        snprintf(path, sizeof(path), "%s%s", f->path, ends[i]);
+        unlink(path);
+        snprintf(path, sizeof(path), "%s%s", f->other, ends[i]);
+        unlink(path);
+    }
+    assert_int_equal(rmdir(f->folder), 0);
+    free(f);
+    return 0;
+}
+
+/* What an operator, or another program, does to the file. */
+static void sql(struct fixture *f, const char *text)
+{
+    sqlite3 *db;
+    char *why = NULL;
+    assert_int_equal(sqlite3_open(f->path, &db), SQLITE_OK);
+    if (sqlite3_exec(db, text, NULL, NULL, &why) != SQLITE_OK)
+        fail_msg("%s: %s", text, why);
+    assert_int_equal(sqlite3_close(db), SQLITE_OK);
+}
+
+static struct description *describe(const char *id)
+{
+    static const struct description_limits limits = {.tags = 1, .meta = 1, .ports = 1, .checks = 1, .meta_bytes = 100};
+    static const char *const checks[] = {"ttl 15s"};
+    struct description_input in = {
+        .id = id, .address = "10.0.0.1", .port = "80", .lease_ms = 30000, .checks = checks, .n_checks = 1};
+    struct description *d;
+    assert_int_equal(description_new(&in, &limits, &d, NULL), 0);
+    return d;
+}
+
+static void submit_put(struct fixture *f, const char *service, const char *id)
+{
+    struct description *d = describe(id);
+    struct store_op op = {.ticket = ++f->ticket,
+                          .kind = STORE_PUT,
+                          .service = service,
+                          .id = id,
+                          .desc = d,
+                          .state = STATE_PASSING,
+                          .revision = UINT64_C(1) << 60};
+    assert_int_equal(store_sqlite.submit(f->store, &op), 0);
+    description_unref(d);
+}
+
+/* The outcome of the oldest op on its way. */
+static bool outcome(struct fixture *f)
+{
+    struct store_news done;
+    for (unsigned polls = 0; store_sqlite.poll(f->store, &done, 1) == 0; polls++) {
+        assert_true(polls < POLLS_MAX);
+        usleep(1000);
+    }
+    return done.kind == NEWS_DONE;
+}
+
+static bool put(struct fixture *f, const char *service, const char *id)
+{
+    submit_put(f, service, id);
+    return outcome(f);
+}
+
+struct seen {
+    unsigned n;
+    uint64_t away_ms;
+    char ids[64], services[64];
+};
+
+static int see(const struct store_record *rec, void *arg)
+{
+    struct seen *s = arg;
+    s->n++;
+    s->away_ms = rec->away_ms;
+    strcat(strcat(s->ids, rec->id), " ");
+    strcat(strcat(s->services, rec->service), " ");
+    return 0;
+}
+
+static struct seen load(struct fixture *f)
+{
+    struct seen s = {0};
+    struct err e = {.text = ""};
+    if (store_sqlite.load(f->store, see, &s, &e) != 0)
+        fail_msg("%s", e.text);
+    return s;
+}
+
+static void refuse_load(struct fixture *f, const char *word)
+{
+    struct seen s = {0};
+    struct err e = {.text = ""};
+    open_store(f);
+    int rc = store_sqlite.load(f->store, see, &s, &e);
+    if (rc != ERR_FORMAT || strstr(e.text, word) == NULL)
+        fail_msg("code %d, \"%s\"; expected \"%s\"", rc, e.text, word);
+    close_store(f);
+}
+
+static void make_good_file(struct fixture *f)
+{
+    open_store(f);
+    assert_true(put(f, "web", "a"));
+    close_store(f);
+}
+
+/* ── files that are wrong ── */
+
+static void test_no_folder(void **state)
+{
+    struct fixture *f = *state;
+    snprintf(f->path, sizeof(f->path), "%s/nosuch/registry.db", f->folder);
+    refuse_open(f, ERR_IO, "folder");
+    snprintf(f->path, sizeof(f->path), "%s", f->folder);
+    refuse_open(f, ERR_IO, "cannot be opened; it should be a file");
+    strcat(f->folder, ".lock"); /* beside it */
+    unlink(f->folder);
+    f->folder[strlen(f->folder) - 5] = '\0';
+}
+
+static void write_file(struct fixture *f, const char *bytes, size_t len)
+{
+    FILE *file = fopen(f->path, "w");
+    assert_non_null(file);
+    assert_int_equal(fwrite(bytes, 1, len, file), len);
+    fclose(file);
+}
+
+static void test_no_database(void **state)
+{
+    static const char text[] = "[server]\nworkers = 1\n# a configuration, and long enough to have a header of 100 "
+                               "bytes if it were one ........\n";
+    struct fixture *f = *state;
+    write_file(f, text, sizeof(text) - 1);
+    refuse_open(f, ERR_FORMAT, "no SQLite database");
+}
+
+/* Metadata may be nobody's business. */
+static void test_others_cannot_read_a_new_file(void **state)
+{
+    struct fixture *f = *state;
+    struct stat st;
+    make_good_file(f);
+    assert_int_equal(stat(f->path, &st), 0);
+    assert_int_equal(st.st_mode & 07, 0);
+}
+
+static void test_an_empty_file_is_a_new_one(void **state)
+{
+    struct fixture *f = *state;
+    write_file(f, "", 0);
+    open_store(f);
+    assert_int_equal(load(f).n, 0);
+}
+
+static void test_another_programs_database(void **state)
+{
+    struct fixture *f = *state;
+    sql(f, "CREATE TABLE mail (subject TEXT); INSERT INTO mail VALUES ('hello')");
+    refuse_open(f, ERR_FORMAT, "another program");
+    sql(f, "PRAGMA application_id = 7; DROP TABLE mail");
+    refuse_open(f, ERR_FORMAT, "another program");
+}
+
+static void test_a_newer_schema(void **state)
+{
+    struct fixture *f = *state;
+    make_good_file(f);
+    sql(f, "PRAGMA user_version = 99");
+    refuse_open(f, ERR_FORMAT, "newer rollcalld (schema 99");
+}
+
+/* As the first files were. */
+static void test_an_older_schema(void **state)
+{
+    struct fixture *f = *state;
+    make_good_file(f);
+    sql(f, "DROP TABLE placed; DROP TABLE registry; DROP TABLE kept; PRAGMA user_version = 1");
+    open_store(f);
+    assert_int_equal(load(f).n, 1);
+    close_store(f);
+    sql(f, "SELECT * FROM placed");
+}
+
+/* A step of the migration either happens or does not: a file of version 0 that cannot be made one of version 1. */
+static void test_a_migration_that_fails(void **state)
+{
+    struct fixture *f = *state;
+    sql(f, "PRAGMA application_id = 1919904876; CREATE TABLE hold (x); INSERT INTO hold VALUES (5)");
+    refuse_open(f, ERR_IO, "already exists");
+    sql(f, "INSERT INTO hold VALUES (6)");
+    refuse_open(f, ERR_IO, "already exists"); /* the table `server` was taken back, or this would be told of it */
+    sql(f, "DROP TABLE hold");
+    make_good_file(f);
+}
+
+static off_t page_with(int fd, const char *text)
+{
+    char page[4096];
+    for (off_t at = 0; pread(fd, page, sizeof(page), at) == sizeof(page); at += (off_t)sizeof(page))
+        if (memmem(page, sizeof(page), text, strlen(text)) != NULL)
+            return at;
+    fail_msg("nothing has %s", text);
+    return 0;
+}
+
+static void test_damage(void **state)
+{
+    struct fixture *f = *state;
+    open_store(f);
+    for (unsigned n = 0; n < 500; n++) {
+        char id[16];
+        snprintf(id, sizeof(id), "id-%u", n);
+        submit_put(f, "web", id);
+    }
+    for (unsigned n = 0; n < 500; n++)
+        assert_true(outcome(f));
+    close_store(f);
+    int fd = open(f->path, O_RDWR);
+    char junk[4096];
+    off_t page = page_with(fd, "webid-250"); /* as the columns lie side by side */
+    memset(junk, 0xa5, sizeof(junk));
+    assert_int_equal(pwrite(fd, junk, 100, page + 8), 100); /* where its cells are: no page knows that it is wrong */
+    refuse_open(f, ERR_FORMAT, "damaged");
+    assert_int_equal(pwrite(fd, junk, sizeof(junk), page), sizeof(junk)); /* no page at all */
+    refuse_open(f, ERR_FORMAT, "damaged");
+    close(fd);
+}
+
+static void test_cut_short(void **state)
+{
+    struct fixture *f = *state;
+    make_good_file(f);
+    assert_int_equal(truncate(f->path, 5000), 0);
+    refuse_open(f, ERR_FORMAT, "damaged");
+}
+
+static void test_two_servers(void **state)
+{
+    struct fixture *f = *state, second = {0};
+    char holder[32];
+    struct err e;
+    open_store(f);
+    strcpy(second.path, f->path);
+    snprintf(holder, sizeof(holder), "process %ld;", (long)getpid());
+    assert_int_equal(try_open(&second, &e), ERR_UNAVAILABLE);
+    assert_true(strstr(e.text, "in use by another server") != NULL && strstr(e.text, holder) != NULL);
+    assert_true(put(f, "web", "a"));
+    close_store(f);
+    open_store(f);
+}
+
+/* By whatever name. */
+static void test_two_servers_by_a_link(void **state)
+{
+    struct fixture *f = *state, second = {0};
+    struct err e;
+    assert_int_equal(symlink(f->path, f->other), 0); /* to a file that is still to be made */
+    strcpy(second.path, f->other);
+    open_store(&second);
+    assert_int_equal(try_open(f, &e), ERR_UNAVAILABLE);
+    close_store(&second);
+    open_store(f);
+    assert_int_equal(try_open(&second, &e), ERR_UNAVAILABLE);
+    assert_non_null(strstr(e.text, "in use by another server"));
+}
+
+static void test_rows_that_are_wrong(void **state)
+{
+    static const struct {
+        const char *sql, *word;
+    } rows[] = {
+        {"UPDATE instance SET address = '10.0.0'", "\"a\" of \"web\": address \"10.0.0\": an IPv4 address, an IPv6 "
+                                                   "address, both as v4,v6, or the name of a host is expected"},
+        {"UPDATE instance SET address = '10.0.0.1', port = 70000", "port \"70000\""},
+        {"UPDATE instance SET port = 80, weight = 70000", "WEIGHT"},
+        {"UPDATE instance SET weight = 1, state = 'fine'", "state \"fine\" is none"},
+        {"UPDATE instance SET state = 'passing', lease_ms = -1", "lease_ms -1"},
+        {"UPDATE instance SET lease_ms = 4294967296", "lease_ms 4294967296"},
+        {"UPDATE instance SET lease_ms = 1000, more = 'tag'", "tag, meta, port, check, region or addr"},
+        {"UPDATE instance SET more = 'check nonsense'", "nonsense"},
+        {"UPDATE instance SET more = NULL, id = 'a b'", "\"a b\""},
+    };
+    struct fixture *f = *state;
+    make_good_file(f);
+    for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
+        sql(f, rows[i].sql);
+        refuse_load(f, rows[i].word);
+    }
+}
+
+static int refuse_record(const struct store_record *rec, void *arg)
+{
+    return ERR_BADARG;
+}
+
+static void test_who_loads_may_refuse(void **state)
+{
+    struct fixture *f = *state;
+    struct err e = {.text = "old"};
+    make_good_file(f);
+    open_store(f);
+    assert_int_equal(store_sqlite.load(f->store, refuse_record, NULL, &e), ERR_FORMAT);
+    assert_non_null(strstr(e.text, "\"a\" of \"web\": there is such a one already"));
+}
+
+/* ── what a restart learns ── */
+
+static void test_names_are_equal_as_ours_are(void **state)
+{
+    struct fixture *f = *state;
+    open_store(f);
+    assert_true(put(f, "User_Service", "A-1") && put(f, "other", "b") && put(f, "user-service", "a-1"));
+    struct seen s = load(f);
+    assert_string_equal(s.services, "user-service other ");
+    assert_string_equal(s.ids, "a-1 b "); /* in order of registration, which a replacement keeps */
+    struct store_op op = {
+        .ticket = ++f->ticket, .kind = STORE_DELETE, .service = "USER_SERVICE", .id = "A-1", .hold_ms = 60000};
+    assert_int_equal(store_sqlite.submit(f->store, &op), 0);
+    assert_true(outcome(f));
+    assert_string_equal(load(f).services, "other USER_SERVICE ");
+    assert_true(put(f, "user_service", "a-1")); /* ends the hold */
+    assert_string_equal(load(f).services, "other user_service ");
+}
+
+static void test_holds_that_are_over(void **state)
+{
+    struct fixture *f = *state;
+    make_good_file(f);
+    sql(f, "INSERT INTO hold VALUES ('web', 'old', 1000), ('web', 'new', 9999999999999)");
+    open_store(f);
+    assert_string_equal(load(f).ids, "a new ");
+}
+
+static int count_rows(struct fixture *f, const char *query)
+{
+    sqlite3 *db;
+    sqlite3_stmt *row;
+    assert_int_equal(sqlite3_open(f->path, &db), SQLITE_OK);
+    assert_int_equal(sqlite3_prepare_v2(db, query, -1, &row, NULL), SQLITE_OK);
+    assert_int_equal(sqlite3_step(row), SQLITE_ROW);
+    int n = sqlite3_column_int(row, 0);
+    assert_int_equal(sqlite3_finalize(row), SQLITE_OK);
+    assert_int_equal(sqlite3_close(db), SQLITE_OK);
+    return n;
+}
+
+/* Who never comes back would leave a row for ever. How many are over and still there depends on when the store last
+ * looked. */
+static void test_holds_do_not_gather(void **state)
+{
+    struct fixture *f = *state;
+    char id[16];
+    open_store(f);
+    for (unsigned n = 0; n < 3000; n++) {
+        snprintf(id, sizeof(id), "id-%u", n);
+        struct store_op op = {
+            .ticket = ++f->ticket, .kind = STORE_DELETE, .service = "web", .id = id, .hold_ms = n == 7 ? 3600000 : 1};
+        assert_int_equal(store_sqlite.submit(f->store, &op), 0);
+    }
+    for (unsigned n = 0; n < 3000; n++)
+        assert_true(outcome(f));
+    for (uint64_t then_ms = clock_wall_us() / 1000; clock_wall_us() / 1000 < then_ms + 2;)
+        usleep(1000);
+    close_store(f);
+    assert_in_range(count_rows(f, "SELECT count(*) FROM hold"), 1, 2000);
+    assert_int_equal(count_rows(f, "SELECT count(*) FROM hold WHERE id = 'id-7'"), 1);
+}
+
+static void test_how_long_nobody_was_there(void **state)
+{
+    struct fixture *f = *state;
+    char text[160];
+    make_good_file(f);
+    open_store(f);
+    assert_true(load(f).away_ms < 60000);
+    close_store(f);
+    sql(f, "UPDATE server SET boot_ms = boot_ms - 100000"); /* the same boot: the wall clock does not matter */
+    open_store(f);
+    assert_in_range(load(f).away_ms, 100000, 160000);
+    close_store(f);
+    snprintf(text, sizeof(text), "UPDATE server SET boot_id = 'another', alive_ms = %llu",
+             (unsigned long long)(clock_wall_us() / 1000 - 200000));
+    sql(f, text);
+    open_store(f);
+    assert_in_range(load(f).away_ms, 200000, 260000);
+    close_store(f);
+    sql(f, "UPDATE server SET boot_id = 'another', alive_ms = 99999999999999"); /* a wall clock that was set back */
+    open_store(f);
+    assert_true(load(f).away_ms == UINT64_MAX);
+    close_store(f);
+    sql(f, "DELETE FROM server");
+    open_store(f);
+    assert_true(load(f).away_ms == UINT64_MAX);
+}
+
+/* A start that fails before it has read the file was nobody who used it. */
+static void test_a_start_that_fails_is_no_sign_of_life(void **state)
+{
+    struct fixture *f = *state;
+    make_good_file(f);
+    sql(f, "UPDATE server SET boot_ms = boot_ms - 100000; UPDATE instance SET port = 70000");
+    refuse_load(f, "port \"70000\"");
+    sql(f, "UPDATE instance SET port = 80");
+    open_store(f);
+    assert_in_range(load(f).away_ms, 100000, 160000);
+    close_store(f);
+    open_store(f);
+    assert_true(load(f).away_ms < 60000);
+}
+
+static void test_revisions_never_go_back(void **state)
+{
+    struct fixture *f = *state;
+    open_store(f);
+    uint64_t first = store_sqlite.revision(f->store);
+    assert_true(first > UINT64_C(1700000000000000)); /* a new file begins with the clock */
+    assert_true(put(f, "web", "a"));                 /* told of revision 2^60 */
+    close_store(f);
+    open_store(f);
+    assert_true(store_sqlite.revision(f->store) > UINT64_C(1) << 60);
+    struct store_op note = {.ticket = ++f->ticket, .kind = STORE_NOTE, .service = "web", .id = "b"}; /* tells of none */
+    assert_int_equal(store_sqlite.submit(f->store, &note), 0);
+    assert_true(outcome(f));
+    close_store(f);
+    open_store(f);
+    assert_true(store_sqlite.revision(f->store) > UINT64_C(1) << 60);
+    close_store(f);
+    sql(f, "UPDATE server SET revision = 5"); /* an old backup, put back */
+    open_store(f);
+    assert_true(store_sqlite.revision(f->store) > first);
+}
+
+/* ── while it runs ── */
+
+static void test_the_file_is_moved_away(void **state)
+{
+    struct fixture *f = *state;
+    struct store_status now;
+    open_store(f);
+    assert_true(put(f, "web", "a"));
+    assert_int_equal(rename(f->path, f->other), 0);
+    assert_false(put(f, "web", "b"));
+    store_sqlite.status(f->store, &now);
+    assert_true(strstr(now.failing, "moved or removed") != NULL && now.writes == 1 && now.waiting == 0);
+    assert_int_equal(rename(f->other, f->path), 0);
+    assert_true(put(f, "web", "c"));
+    store_sqlite.status(f->store, &now);
+    assert_string_equal(now.failing, "");
+    close_store(f);
+    open_store(f);
+    assert_string_equal(load(f).ids, "a c ");
+}
+
+/* All of a group or nothing, and the next group is none the worse. */
+static void test_a_write_that_fails_in_a_group(void **state)
+{
+    struct fixture *f = *state;
+    make_good_file(f);
+    sql(f, "CREATE TRIGGER no BEFORE INSERT ON instance WHEN new.id = 'bad' BEGIN SELECT raise(ABORT, 'not this one'); "
+           "END");
+    open_store(f);
+    submit_put(f, "web", "b");
+    submit_put(f, "web", "bad");
+    submit_put(f, "web", "c");
+    assert_false(outcome(f) || outcome(f) || outcome(f));
+    assert_true(put(f, "web", "d"));
+    assert_string_equal(load(f).ids, "a d ");
+}
+
+/* In the file, seen from outside. */
+static int count_values(const struct fixture *f)
+{
+    sqlite3 *db;
+    sqlite3_stmt *row;
+    assert_int_equal(sqlite3_open(f->path, &db), SQLITE_OK);
+    assert_int_equal(sqlite3_prepare_v2(db, "SELECT count(*) FROM kept", -1, &row, NULL), SQLITE_OK);
+    assert_int_equal(sqlite3_step(row), SQLITE_ROW);
+    int n = sqlite3_column_int(row, 0);
+    sqlite3_finalize(row);
+    sqlite3_close(db);
+    return n;
+}
+
+/* A value whose transaction fails is written by the next one, though nobody asks again. */
+static void test_a_value_in_a_group_that_fails(void **state)
+{
+    struct fixture *f = *state;
+    make_good_file(f);
+    sql(f, "CREATE TRIGGER no BEFORE INSERT ON instance WHEN new.id = 'bad' BEGIN SELECT raise(ABORT, 'not this one'); "
+           "END");
+    open_store(f);
+    assert_int_equal(store_sqlite.keep(f->store, "mail", "x", 1), 0);
+    submit_put(f, "web", "bad");
+    assert_false(outcome(f));
+    assert_true(put(f, "web", "b"));
+    assert_int_equal(count_values(f), 1);
+}
+
+/* Another program has the file locked for longer than we wait. */
+static void test_locked_by_another_program(void **state)
+{
+    struct fixture *f = *state;
+    struct store_status now;
+    sqlite3 *db;
+    open_store(f);
+    assert_int_equal(sqlite3_open(f->path, &db), SQLITE_OK);
+    assert_int_equal(sqlite3_exec(db, "BEGIN IMMEDIATE", NULL, NULL, NULL), SQLITE_OK);
+    submit_put(f, "web", "a");
+    submit_put(f, "web", "b");
+    assert_false(outcome(f) || outcome(f));
+    store_sqlite.status(f->store, &now);
+    assert_non_null(strstr(now.failing, "locked"));
+    assert_int_equal(sqlite3_exec(db, "COMMIT", NULL, NULL, NULL), SQLITE_OK);
+    sqlite3_close(db);
+    assert_true(put(f, "web", "c"));
+    assert_string_equal(load(f).ids, "c ");
+}
+
+static void test_what_is_submitted_is_one_commit(void **state)
+{
+    struct fixture *f = *state;
+    struct store_status now;
+    open_store(f);
+    for (char id[] = "a"; id[0] < 'k'; id[0]++)
+        submit_put(f, "web", id);
+    for (unsigned n = 0; n < 10; n++)
+        assert_true(outcome(f));
+    store_sqlite.status(f->store, &now);
+    assert_int_equal(now.commits, 1);
+    assert_int_equal(now.writes, 10);
+}
+
+int main(void)
+{
+#define TEST(f) cmocka_unit_test_setup_teardown(f, setup, teardown)
+    const struct CMUnitTest tests[] = {
+        TEST(test_no_folder),
+        TEST(test_no_database),
+        TEST(test_others_cannot_read_a_new_file),
+        TEST(test_an_empty_file_is_a_new_one),
+        TEST(test_another_programs_database),
+        TEST(test_a_newer_schema),
+        TEST(test_an_older_schema),
+        TEST(test_a_migration_that_fails),
+        TEST(test_damage),
+        TEST(test_cut_short),
+        TEST(test_two_servers),
+        TEST(test_two_servers_by_a_link),
+        TEST(test_rows_that_are_wrong),
+        TEST(test_who_loads_may_refuse),
+        TEST(test_names_are_equal_as_ours_are),
+        TEST(test_holds_that_are_over),
+        TEST(test_holds_do_not_gather),
+        TEST(test_how_long_nobody_was_there),
+        TEST(test_a_start_that_fails_is_no_sign_of_life),
+        TEST(test_revisions_never_go_back),
+        TEST(test_the_file_is_moved_away),
+        TEST(test_a_write_that_fails_in_a_group),
+        TEST(test_a_value_in_a_group_that_fails),
+        TEST(test_locked_by_another_program),
+        TEST(test_what_is_submitted_is_one_commit),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
