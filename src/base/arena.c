@@ -1,66 +1,77 @@
-/* Blocks of memory, each twice as large as the one before, cut from the front.
- *
- * The happy path: a small message fits into the first block, which is kept, so that it costs no malloc at all. What can
- * go wrong is said by NULL. */
+/* Each block is at least twice as large as the previous one. A reset keeps the first block, so an arena that is reused
+ * for small messages does not call malloc. */
 #include "base/arena.h"
 
 #include <stdint.h>
 #include <stdlib.h>
+#include <string.h>
 
 #define ALIGN     _Alignof(max_align_t)
 #define BLOCK_MIN 8192
+#define TOTAL_MAX (SIZE_MAX / 8) /* keeps the size calculations from overflowing */
 
-struct scratch_block {
-    struct scratch_block *next;
+struct arena_block {
+    struct arena_block *next;
     size_t used, cap;
     _Alignas(max_align_t) uint8_t bytes[];
 };
 
-static struct scratch_block *add_block(struct scratch *s, size_t n)
+static struct arena_block *add_block(struct arena *a, size_t size)
 {
-    size_t cap = s->blocks != NULL ? 2 * s->blocks->cap : BLOCK_MIN;
-    while (cap < n)
+    size_t cap = a->blocks != NULL ? 2 * a->blocks->cap : BLOCK_MIN;
+    while (cap < size)
         cap *= 2;
-    struct scratch_block *b = malloc(sizeof(*b) + cap);
+    struct arena_block *b = malloc(sizeof(*b) + cap);
     if (b == NULL)
         return NULL;
-    b->next = s->blocks;
-    b->used = 0;
-    b->cap = cap;
-    s->blocks = b;
+    *b = (struct arena_block){.next = a->blocks, .cap = cap};
+    a->blocks = b;
     return b;
 }
 
-void *scratch_take(struct scratch *s, size_t n)
+void *arena_alloc(struct arena *a, size_t size)
 {
-    if (n > s->left)
+    if (size > TOTAL_MAX || a->used + size > (a->limit != 0 ? a->limit : TOTAL_MAX))
         return NULL;
-    n = (n + ALIGN - 1) / ALIGN * ALIGN;
-    struct scratch_block *b = s->blocks;
-    if (b == NULL || b->cap - b->used < n)
-        b = add_block(s, n);
+    size = (size + ALIGN - 1) / ALIGN * ALIGN;
+    struct arena_block *b = a->blocks;
+    if (b == NULL || b->cap - b->used < size)
+        b = add_block(a, size);
     if (b == NULL)
         return NULL;
-    s->left -= n < s->left ? n : s->left;
-    b->used += n;
-    return b->bytes + b->used - n;
+    a->used += size;
+    b->used += size;
+    return b->bytes + b->used - size;
 }
 
-void scratch_reset(struct scratch *s, size_t bound)
+void *arena_zalloc(struct arena *a, size_t size)
 {
-    while (s->blocks != NULL && s->blocks->next != NULL) {
-        struct scratch_block *b = s->blocks;
-        s->blocks = b->next;
+    void *p = arena_alloc(a, size);
+    return p != NULL ? memset(p, 0, size) : NULL;
+}
+
+char *arena_copy(struct arena *a, const void *bytes, size_t len)
+{
+    char *copy = arena_zalloc(a, len + 1);
+    return copy != NULL && len > 0 ? memcpy(copy, bytes, len) : copy;
+}
+
+void arena_reset(struct arena *a, size_t limit)
+{
+    while (a->blocks != NULL && a->blocks->next != NULL) {
+        struct arena_block *b = a->blocks;
+        a->blocks = b->next;
         free(b);
     }
-    if (s->blocks != NULL)
-        s->blocks->used = 0;
-    s->left = bound;
+    if (a->blocks != NULL)
+        a->blocks->used = 0;
+    a->used = 0;
+    a->limit = limit;
 }
 
-void scratch_fini(struct scratch *s)
+void arena_fini(struct arena *a)
 {
-    scratch_reset(s, 0);
-    free(s->blocks);
-    s->blocks = NULL;
+    arena_reset(a, 0);
+    free(a->blocks);
+    a->blocks = NULL;
 }

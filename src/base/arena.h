@@ -1,25 +1,27 @@
-/* Memory for the pieces of one message: taken piece by piece, given back as a whole, and bounded, because a message
- * from outside says how many pieces it has.
+/* An arena: many small allocations that are freed together. A zeroed struct is an empty arena without a limit.
  *
- *     struct scratch s = {0};
- *     scratch_reset(&s, 1 << 20);              // at most so much until the next reset
- *     struct thing *t = scratch_take(&s, sizeof(*t));
- *     scratch_fini(&s); */
+ *     struct arena a = {0};
+ *     arena_reset(&a, 1 << 20); // optional: a limit for input that declares its own sizes
+ *     struct thing *t = arena_alloc(&a, sizeof(*t));
+ *     arena_fini(&a);
+ *
+ * Allocations are aligned for any type and valid until arena_reset or arena_fini. The allocating functions return NULL
+ * only if memory or the limit is exhausted; a size of 0 is allowed. */
 #ifndef BASE_ARENA_H
 #define BASE_ARENA_H
 
 #include <stddef.h>
 
-struct scratch_block;
-
-struct scratch {
-    struct scratch_block *blocks; /* the newest first; the last one is kept by a reset */
-    size_t left;                  /* of the bound */
+struct arena {
+    struct arena_block *blocks; /* newest first */
+    size_t used, limit;         /* in bytes; a limit of 0 means none */
 };
 
-/* Not zeroed; aligned for anything. NULL: no memory, or over the bound. Valid until the next reset. */
-void *scratch_take(struct scratch *s, size_t n);
-void scratch_reset(struct scratch *s, size_t bound);
-void scratch_fini(struct scratch *s);
+void *arena_alloc(struct arena *a, size_t size);                  /* uninitialised */
+void *arena_zalloc(struct arena *a, size_t size);                 /* zeroed */
+char *arena_copy(struct arena *a, const void *bytes, size_t len); /* appends a NUL */
+/* Invalidates all allocations and sets the limit for the following ones. */
+void arena_reset(struct arena *a, size_t limit);
+void arena_fini(struct arena *a);
 
 #endif

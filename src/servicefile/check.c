@@ -60,7 +60,7 @@ static int read_ttl(struct service_reader *r, const struct place *p, void *into)
     int rc = read_kind(r, p, d, "ttl ");
     if (rc == 0)
         rc = reader_duration(r, p, &ms);
-    char *text = arena_take(&r->arena, DURATION_TEXT_MAX);
+    char *text = arena_zalloc(&r->arena, DURATION_TEXT_MAX);
     if (rc != 0 || text == NULL)
         return rc != 0 ? rc : reader_nomem(r);
     d->value = duration_format(ms, text);
@@ -189,7 +189,7 @@ static size_t append_count(char *out, size_t room, const char *key, const char *
 static int write_spec(struct service_reader *r, const struct check_draft *d, const char **out)
 {
     const size_t room = CHECK_SPEC_TEXT_MAX + 256; /* what is too long is refused as a spec is */
-    char *text = arena_take(&r->arena, room);
+    char *text = arena_zalloc(&r->arena, room);
     if (text == NULL)
         return reader_nomem(r);
     bool is_grpcs = d->has_grpc_tls && strcmp(d->kind, "grpc://") == 0;

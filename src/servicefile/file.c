@@ -110,7 +110,7 @@ static int compare_pointers(const void *a, const void *b)
 static int refuse_twins(struct service_reader *r)
 {
     size_t n = r->file->n;
-    const struct service_file_item **sorted = arena_take(&r->arena, (n + 1) * sizeof(struct service_file_item *));
+    const struct service_file_item **sorted = arena_zalloc(&r->arena, (n + 1) * sizeof(struct service_file_item *));
     if (sorted == NULL)
         return reader_nomem(r);
     for (size_t i = 0; i < n; i++)

@@ -117,15 +117,15 @@ static int read_draining(struct service_reader *r, const struct place *p, void *
 /* Room for n places, and for as many values of `size`. */
 static int list_room(struct service_reader *r, struct place **places, size_t n, void **values, size_t size)
 {
-    *places = arena_take(&r->arena, n * sizeof(**places));
-    *values = arena_take(&r->arena, n * size);
+    *places = arena_zalloc(&r->arena, n * sizeof(**places));
+    *values = arena_zalloc(&r->arena, n * size);
     return *places != NULL && *values != NULL ? 0 : reader_nomem(r);
 }
 
 /* The place of an element outlives the walk, so that of the list does, too. */
 static int list_begin(struct service_reader *r, const struct place *p, struct place **list)
 {
-    *list = arena_take(&r->arena, sizeof(**list));
+    *list = arena_zalloc(&r->arena, sizeof(**list));
     if (*list == NULL)
         return reader_nomem(r);
     **list = *p;
@@ -469,7 +469,7 @@ int reader_pair(struct service_reader *r, const struct place *p, const char *ser
     size_t len = colon != NULL ? (size_t)(colon - text) : 0;
     if (len < 3 || is_v6 != (text[len - 1] == ']') || (!is_v6 && memchr(text, ':', len) != NULL))
         return place_refuse(&r->text, p, ERR_BADARG, "\"%.64s\": ADDRESS:PORT or [IPv6]:PORT is expected", text);
-    char *address = arena_take(&r->arena, len + 1);
+    char *address = arena_zalloc(&r->arena, len + 1);
     if (address == NULL)
         return reader_nomem(r);
     memcpy(address, text + is_v6, len - 2 * is_v6);

@@ -12,43 +12,9 @@
 #include "base/must.h"
 #include "base/nearest.h"
 
-#define ARENA_BLOCK 4096
-#define KEY_MAX     63
+#define KEY_MAX 63
 
 /* ── memory ── */
-
-struct arena_block {
-    struct arena_block *next;
-    size_t used, cap;
-    max_align_t room[];
-};
-
-void *arena_take(struct arena *a, size_t size)
-{
-    struct arena_block *b = a->blocks;
-    size = (size + sizeof(max_align_t) - 1) / sizeof(max_align_t) * sizeof(max_align_t);
-    if (b == NULL || b->cap - b->used < size) {
-        size_t cap = size > ARENA_BLOCK ? size : ARENA_BLOCK;
-        b = calloc(1, sizeof(*b) + cap);
-        if (b == NULL)
-            return NULL;
-        b->cap = cap;
-        b->next = a->blocks;
-        a->blocks = b;
-    }
-    void *out = (char *)b->room + b->used;
-    b->used += size;
-    return out;
-}
-
-void arena_fini(struct arena *a)
-{
-    while (a->blocks != NULL) {
-        struct arena_block *next = a->blocks->next;
-        free(a->blocks);
-        a->blocks = next;
-    }
-}
 
 int reader_nomem(struct service_reader *r)
 {
@@ -149,7 +115,7 @@ int reader_number(struct service_reader *r, const struct place *p, const char **
         return reader_text(r, p, out);
     if (!json_is_integer(p->value))
         return place_refuse(&r->text, p, ERR_BADARG, "a whole number is expected");
-    char *text = arena_take(&r->arena, 24);
+    char *text = arena_zalloc(&r->arena, 24);
     if (text == NULL)
         return reader_nomem(r);
     snprintf(text, 24, "%" JSON_INTEGER_FORMAT, json_integer_value(p->value));

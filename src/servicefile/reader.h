@@ -5,16 +5,9 @@
 #include <stddef.h>
 #include <stdint.h>
 
+#include "base/arena.h"
 #include "servicefile/file.h"
 #include "servicefile/json_pos.h"
-
-/* ── memory that lives as long as the reading of a file ── */
-
-struct arena {
-    struct arena_block *blocks; /* the newest first */
-};
-void *arena_take(struct arena *a, size_t size) MUST_CHECK; /* zeroed; NULL: out of memory */
-void arena_fini(struct arena *a);
 
 /* ── a reading ── */
 

@@ -34,7 +34,7 @@ static void read_txn(const struct etcd_txn_result *t, unsigned depth)
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
-    struct scratch s = {0};
+    struct arena s = {0};
     struct etcd_bytes in = {data + 1, size - 1};
     struct etcd_range_result range;
     struct etcd_txn_result txn;
@@ -73,6 +73,6 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
             read_bytes(token, strlen(token));
         break;
     }
-    scratch_fini(&s);
+    arena_fini(&s);
     return 0;
 }

@@ -6,7 +6,7 @@ source_file = tests/lib/c/source_file.c tests/lib/c/source_file.h
 grpc_target = tests/lib/fakes/grpc_target.c tests/lib/fakes/grpc_target.h
 http_target = tests/lib/fakes/http_target.c tests/lib/fakes/http_target.h
 world = tests/lib/c/world.c tests/lib/c/world.h tests/lib/c/world_private.h tests/lib/c/world_shared.c
-etcd_model_sources = tests/lib/c/arena.c tests/lib/c/arena.h tests/lib/fakes/etcd_model.c \
+etcd_model_sources = tests/lib/fakes/etcd_model.c \
 	tests/lib/fakes/etcd_model.h tests/lib/fakes/etcd_model_private.h tests/lib/fakes/etcd_model_server.c \
 	tests/lib/fakes/etcd_model_watch.c tests/lib/fakes/etcd_store.c tests/lib/fakes/etcd_store.h \
 	tests/lib/c/virtual_time.c tests/lib/c/virtual_time.h

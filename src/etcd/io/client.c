@@ -250,8 +250,8 @@ void etcd_client_free(struct etcd *e)
         grpc_free(c->endpoints[i].grpc);
     free(c->endpoints);
     tls_free(c->tls);
-    scratch_fini(&c->in);
-    scratch_fini(&c->out);
+    arena_fini(&c->in);
+    arena_fini(&c->out);
     free(c->server_name);
     free(c->user);
     free(c->password);

@@ -60,7 +60,7 @@ struct etcd_client {
     char why[ERR_TEXT_MAX];        /* the latest failure of an endpoint */
 
     struct list waiting, sent; /* struct etcd_rpc */
-    struct scratch in, out;    /* answers, requests */
+    struct arena in, out;      /* answers, requests */
     ev_timer refuse;
     struct etcd_refusal { /* calls that could not even begin: told from the loop */
         struct etcd_caller caller;

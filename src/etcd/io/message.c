@@ -1,7 +1,7 @@
 /* Plain structs to and from protobuf.
  *
- * The happy path: a request is built as a tree of protobuf-c's structs in the scratch and packed there; an answer is
- * unpacked into the scratch, and its arrays are made anew as the structs that the caller knows, which point to the same
+ * The happy path: a request is built as a tree of protobuf-c's structs in the arena and packed there; an answer is
+ * unpacked into the arena, and its arrays are made anew as the structs that the caller knows, which point to the same
  * bytes.
  *
  * What can go wrong: an answer may lack every part (protobuf knows no missing field), so each pointer is looked at. A
@@ -19,31 +19,31 @@ enum { EVENT_DELETE = 1 };
 
 /* ── memory ── */
 
-static void *take(void *scratch, size_t n)
+static void *take(void *arena, size_t n)
 {
-    return scratch_take(scratch, n);
+    return arena_alloc(arena, n);
 }
 
-static void keep(void *scratch, void *p)
+static void keep(void *arena, void *p)
 {
     /* All goes at once. */
 }
 
-static void *take_message(struct scratch *s, const ProtobufCMessageDescriptor *type)
+static void *take_message(struct arena *s, const ProtobufCMessageDescriptor *type)
 {
-    void *m = scratch_take(s, type->sizeof_message);
+    void *m = arena_alloc(s, type->sizeof_message);
     if (m != NULL)
         protobuf_c_message_init(type, m);
     return m;
 }
 
 /* Room for at least one: a NULL always means that there is no memory. */
-static void *take_array(struct scratch *s, size_t n, size_t size)
+static void *take_array(struct arena *s, size_t n, size_t size)
 {
-    return scratch_take(s, (n > 0 ? n : 1) * size);
+    return arena_alloc(s, (n > 0 ? n : 1) * size);
 }
 
-static int pack(struct scratch *s, const ProtobufCMessage *m, struct etcd_bytes *out)
+static int pack(struct arena *s, const ProtobufCMessage *m, struct etcd_bytes *out)
 {
     size_t len = protobuf_c_message_get_packed_size(m);
     uint8_t *data = take_array(s, len, 1);
@@ -61,10 +61,10 @@ static size_t unpacked_max(size_t len)
     return of_small < of_large ? of_small : of_large;
 }
 
-static void *unpack(struct scratch *s, const ProtobufCMessageDescriptor *type, struct etcd_bytes in)
+static void *unpack(struct arena *s, const ProtobufCMessageDescriptor *type, struct etcd_bytes in)
 {
     ProtobufCAllocator allocator = {.alloc = take, .free = keep, .allocator_data = s};
-    scratch_reset(s, unpacked_max(in.len));
+    arena_reset(s, unpacked_max(in.len));
     return protobuf_c_message_unpack(type, &allocator, in.len, in.data);
 }
 
@@ -87,10 +87,10 @@ static void fill_range(Pb__RangeRequest *m, const struct etcd_range *r)
     m->count_only = r->count_only;
 }
 
-int etcd_encode_range(struct scratch *s, const struct etcd_range *r, struct etcd_bytes *out)
+int etcd_encode_range(struct arena *s, const struct etcd_range *r, struct etcd_bytes *out)
 {
     Pb__RangeRequest m = PB__RANGE_REQUEST__INIT;
-    scratch_reset(s, REQUEST_MAX);
+    arena_reset(s, REQUEST_MAX);
     fill_range(&m, r);
     return pack(s, &m.base, out);
 }
@@ -117,9 +117,9 @@ static void fill_compare(Pb__Compare *m, const struct etcd_compare *c)
     }
 }
 
-static int make_txn(struct scratch *s, const struct etcd_txn *t, unsigned depth, Pb__TxnRequest **out);
+static int make_txn(struct arena *s, const struct etcd_txn *t, unsigned depth, Pb__TxnRequest **out);
 
-static int make_op(struct scratch *s, const struct etcd_op *op, unsigned depth, Pb__RequestOp **out)
+static int make_op(struct arena *s, const struct etcd_op *op, unsigned depth, Pb__RequestOp **out)
 {
     Pb__RequestOp *m = *out = take_message(s, &pb__request_op__descriptor);
     if (m == NULL)
@@ -155,7 +155,7 @@ static int make_op(struct scratch *s, const struct etcd_op *op, unsigned depth, 
     return depth > 0 ? ERR_BADARG : make_txn(s, op->txn, depth + 1, &m->txn);
 }
 
-static int make_ops(struct scratch *s, const struct etcd_op *ops, size_t n, unsigned depth, Pb__RequestOp ***out)
+static int make_ops(struct arena *s, const struct etcd_op *ops, size_t n, unsigned depth, Pb__RequestOp ***out)
 {
     *out = take_array(s, n, sizeof(**out));
     int rc = *out != NULL ? 0 : ERR_NOMEM;
@@ -164,7 +164,7 @@ static int make_ops(struct scratch *s, const struct etcd_op *ops, size_t n, unsi
     return rc;
 }
 
-static int make_txn(struct scratch *s, const struct etcd_txn *t, unsigned depth, Pb__TxnRequest **out)
+static int make_txn(struct arena *s, const struct etcd_txn *t, unsigned depth, Pb__TxnRequest **out)
 {
     Pb__TxnRequest *m = *out = take_message(s, &pb__txn_request__descriptor);
     if (m == NULL || (m->compare = take_array(s, t->n_compares, sizeof(*m->compare))) == NULL)
@@ -182,27 +182,27 @@ static int make_txn(struct scratch *s, const struct etcd_txn *t, unsigned depth,
     return rc != 0 ? rc : make_ops(s, t->otherwise, t->n_otherwise, depth, &m->failure);
 }
 
-int etcd_encode_txn(struct scratch *s, const struct etcd_txn *t, struct etcd_bytes *out)
+int etcd_encode_txn(struct arena *s, const struct etcd_txn *t, struct etcd_bytes *out)
 {
     Pb__TxnRequest *m;
-    scratch_reset(s, REQUEST_MAX);
+    arena_reset(s, REQUEST_MAX);
     int rc = make_txn(s, t, 0, &m);
     return rc != 0 ? rc : pack(s, &m->base, out);
 }
 
-int etcd_encode_compact(struct scratch *s, int64_t revision, struct etcd_bytes *out)
+int etcd_encode_compact(struct arena *s, int64_t revision, struct etcd_bytes *out)
 {
     Pb__CompactionRequest m = PB__COMPACTION_REQUEST__INIT;
-    scratch_reset(s, REQUEST_MAX);
+    arena_reset(s, REQUEST_MAX);
     m.revision = revision;
     return pack(s, &m.base, out);
 }
 
-int etcd_encode_watch(struct scratch *s, const struct etcd_watch *w, struct etcd_bytes *out)
+int etcd_encode_watch(struct arena *s, const struct etcd_watch *w, struct etcd_bytes *out)
 {
     Pb__WatchCreateRequest create = PB__WATCH_CREATE_REQUEST__INIT;
     Pb__WatchRequest m = PB__WATCH_REQUEST__INIT;
-    scratch_reset(s, REQUEST_MAX);
+    arena_reset(s, REQUEST_MAX);
     create.key = bytes_of(w->key, w->key_len);
     create.range_end = bytes_of(w->end, w->end != NULL ? w->end_len : 0);
     create.start_revision = w->from;
@@ -210,25 +210,25 @@ int etcd_encode_watch(struct scratch *s, const struct etcd_watch *w, struct etcd
     return pack(s, &m.base, out);
 }
 
-int etcd_encode_grant(struct scratch *s, int64_t ttl_s, struct etcd_bytes *out)
+int etcd_encode_grant(struct arena *s, int64_t ttl_s, struct etcd_bytes *out)
 {
     Pb__LeaseGrantRequest m = PB__LEASE_GRANT_REQUEST__INIT;
-    scratch_reset(s, REQUEST_MAX);
+    arena_reset(s, REQUEST_MAX);
     m.ttl = ttl_s;
     return pack(s, &m.base, out);
 }
 
-int etcd_encode_lease(struct scratch *s, int64_t lease, struct etcd_bytes *out)
+int etcd_encode_lease(struct arena *s, int64_t lease, struct etcd_bytes *out)
 {
     Pb__LeaseRequest m = PB__LEASE_REQUEST__INIT;
-    scratch_reset(s, REQUEST_MAX);
+    arena_reset(s, REQUEST_MAX);
     m.id = lease;
     return pack(s, &m.base, out);
 }
 
-int etcd_encode_login(struct scratch *s, const char *user, const char *password, struct etcd_bytes *out)
+int etcd_encode_login(struct arena *s, const char *user, const char *password, struct etcd_bytes *out)
 {
-    scratch_reset(s, REQUEST_MAX);
+    arena_reset(s, REQUEST_MAX);
     Pb__AuthenticateRequest *m = take_message(s, &pb__authenticate_request__descriptor);
     if (m == NULL)
         return ERR_NOMEM;
@@ -257,7 +257,7 @@ static struct etcd_kv kv_of(const Pb__KeyValue *kv)
                             .lease = kv->lease};
 }
 
-int etcd_decode_range(struct scratch *s, struct etcd_bytes in, struct etcd_range_result *out)
+int etcd_decode_range(struct arena *s, struct etcd_bytes in, struct etcd_range_result *out)
 {
     const Pb__RangeResponse *m = unpack(s, &pb__range_response__descriptor, in);
     struct etcd_kv *kvs = m != NULL ? take_array(s, m->n_kvs, sizeof(*kvs)) : NULL;
@@ -271,16 +271,16 @@ int etcd_decode_range(struct scratch *s, struct etcd_bytes in, struct etcd_range
 }
 
 /* A get of one key. */
-static int fill_got(struct scratch *s, const Pb__RangeResponse *m, struct etcd_op_result *out)
+static int fill_got(struct arena *s, const Pb__RangeResponse *m, struct etcd_op_result *out)
 {
-    struct etcd_kv *kv = m->n_kvs > 0 ? scratch_take(s, sizeof(*kv)) : NULL;
+    struct etcd_kv *kv = m->n_kvs > 0 ? arena_alloc(s, sizeof(*kv)) : NULL;
     if (kv != NULL)
         *kv = kv_of(m->kvs[0]);
     *out = (struct etcd_op_result){.type = ETCD_GET, .kv = kv};
     return kv != NULL || m->n_kvs == 0 ? 0 : ERR_FORMAT;
 }
 
-static int fill_plain(struct scratch *s, const Pb__RangeResponse *range, bool is_delete, struct etcd_op_result *out)
+static int fill_plain(struct arena *s, const Pb__RangeResponse *range, bool is_delete, struct etcd_op_result *out)
 {
     if (range != NULL)
         return fill_got(s, range, out);
@@ -288,9 +288,9 @@ static int fill_plain(struct scratch *s, const Pb__RangeResponse *range, bool is
     return 0;
 }
 
-static int fill_inner(struct scratch *s, const Pb__InnerTxnResponse *m, struct etcd_op_result *out)
+static int fill_inner(struct arena *s, const Pb__InnerTxnResponse *m, struct etcd_op_result *out)
 {
-    struct etcd_txn_result *txn = scratch_take(s, sizeof(*txn));
+    struct etcd_txn_result *txn = arena_alloc(s, sizeof(*txn));
     struct etcd_op_result *ops = take_array(s, m->n_responses, sizeof(*ops));
     int rc = txn != NULL && ops != NULL ? 0 : ERR_FORMAT;
     for (size_t i = 0; rc == 0 && i < m->n_responses; i++)
@@ -302,7 +302,7 @@ static int fill_inner(struct scratch *s, const Pb__InnerTxnResponse *m, struct e
     return rc;
 }
 
-int etcd_decode_txn(struct scratch *s, struct etcd_bytes in, struct etcd_txn_result *out)
+int etcd_decode_txn(struct arena *s, struct etcd_bytes in, struct etcd_txn_result *out)
 {
     const Pb__TxnResponse *m = unpack(s, &pb__txn_response__descriptor, in);
     struct etcd_op_result *ops = m != NULL ? take_array(s, m->n_responses, sizeof(*ops)) : NULL;
@@ -318,7 +318,7 @@ int etcd_decode_txn(struct scratch *s, struct etcd_bytes in, struct etcd_txn_res
     return rc;
 }
 
-int etcd_decode_news(struct scratch *s, struct etcd_bytes in, struct etcd_news *out)
+int etcd_decode_news(struct arena *s, struct etcd_bytes in, struct etcd_news *out)
 {
     const Pb__WatchResponse *m = unpack(s, &pb__watch_response__descriptor, in);
     struct etcd_event *events = m != NULL ? take_array(s, m->n_events, sizeof(*events)) : NULL;
@@ -338,7 +338,7 @@ int etcd_decode_news(struct scratch *s, struct etcd_bytes in, struct etcd_news *
     return 0;
 }
 
-int etcd_decode_lease(struct scratch *s, struct etcd_bytes in, struct etcd_lease *out)
+int etcd_decode_lease(struct arena *s, struct etcd_bytes in, struct etcd_lease *out)
 {
     const Pb__LeaseResponse *m = unpack(s, &pb__lease_response__descriptor, in);
     if (m == NULL)
@@ -347,7 +347,7 @@ int etcd_decode_lease(struct scratch *s, struct etcd_bytes in, struct etcd_lease
     return 0;
 }
 
-int etcd_decode_status(struct scratch *s, struct etcd_bytes in, struct etcd_status *out)
+int etcd_decode_status(struct arena *s, struct etcd_bytes in, struct etcd_status *out)
 {
     const Pb__StatusResponse *m = unpack(s, &pb__status_response__descriptor, in);
     if (m == NULL)
@@ -363,7 +363,7 @@ int etcd_decode_status(struct scratch *s, struct etcd_bytes in, struct etcd_stat
     return 0;
 }
 
-int etcd_decode_login(struct scratch *s, struct etcd_bytes in, const char **token)
+int etcd_decode_login(struct arena *s, struct etcd_bytes in, const char **token)
 {
     const Pb__AuthenticateResponse *m = unpack(s, &pb__authenticate_response__descriptor, in);
     if (m == NULL)

@@ -1,6 +1,6 @@
 /* Between the structs of etcd/etcd.h and etcd's protobuf messages (etcd.proto). Pure.
  *
- * All results lie in the scratch that is given, and are valid until its next reset; what a decoder is given must live
+ * All results lie in the arena that is given, and are valid until its next reset; what a decoder is given must live
  * as long. A decoder resets it, and lets a message take as much as its size allows: a few bytes cannot ask for
  * gigabytes. */
 #ifndef ETCD_IO_MESSAGE_H
@@ -19,13 +19,13 @@ struct etcd_bytes {
 };
 
 /* ERR_NOMEM; ERR_BADARG: transactions nest deeper than once. */
-int etcd_encode_range(struct scratch *s, const struct etcd_range *r, struct etcd_bytes *out) MUST_CHECK;
-int etcd_encode_txn(struct scratch *s, const struct etcd_txn *t, struct etcd_bytes *out) MUST_CHECK;
-int etcd_encode_compact(struct scratch *s, int64_t revision, struct etcd_bytes *out) MUST_CHECK;
-int etcd_encode_watch(struct scratch *s, const struct etcd_watch *w, struct etcd_bytes *out) MUST_CHECK;
-int etcd_encode_grant(struct scratch *s, int64_t ttl_s, struct etcd_bytes *out) MUST_CHECK;
-int etcd_encode_lease(struct scratch *s, int64_t lease, struct etcd_bytes *out) MUST_CHECK; /* keepalive, revoke */
-int etcd_encode_login(struct scratch *s, const char *user, const char *password, struct etcd_bytes *out) MUST_CHECK;
+int etcd_encode_range(struct arena *s, const struct etcd_range *r, struct etcd_bytes *out) MUST_CHECK;
+int etcd_encode_txn(struct arena *s, const struct etcd_txn *t, struct etcd_bytes *out) MUST_CHECK;
+int etcd_encode_compact(struct arena *s, int64_t revision, struct etcd_bytes *out) MUST_CHECK;
+int etcd_encode_watch(struct arena *s, const struct etcd_watch *w, struct etcd_bytes *out) MUST_CHECK;
+int etcd_encode_grant(struct arena *s, int64_t ttl_s, struct etcd_bytes *out) MUST_CHECK;
+int etcd_encode_lease(struct arena *s, int64_t lease, struct etcd_bytes *out) MUST_CHECK; /* keepalive, revoke */
+int etcd_encode_login(struct arena *s, const char *user, const char *password, struct etcd_bytes *out) MUST_CHECK;
 
 struct etcd_news { /* of a watch */
     struct etcd_header header;
@@ -41,12 +41,12 @@ struct etcd_lease {
 };
 
 /* ERR_FORMAT: no such message; ERR_NOMEM. */
-int etcd_decode_range(struct scratch *s, struct etcd_bytes in, struct etcd_range_result *out) MUST_CHECK;
-int etcd_decode_txn(struct scratch *s, struct etcd_bytes in, struct etcd_txn_result *out) MUST_CHECK;
-int etcd_decode_news(struct scratch *s, struct etcd_bytes in, struct etcd_news *out) MUST_CHECK;
-int etcd_decode_lease(struct scratch *s, struct etcd_bytes in, struct etcd_lease *out) MUST_CHECK;
-int etcd_decode_status(struct scratch *s, struct etcd_bytes in,
+int etcd_decode_range(struct arena *s, struct etcd_bytes in, struct etcd_range_result *out) MUST_CHECK;
+int etcd_decode_txn(struct arena *s, struct etcd_bytes in, struct etcd_txn_result *out) MUST_CHECK;
+int etcd_decode_news(struct arena *s, struct etcd_bytes in, struct etcd_news *out) MUST_CHECK;
+int etcd_decode_lease(struct arena *s, struct etcd_bytes in, struct etcd_lease *out) MUST_CHECK;
+int etcd_decode_status(struct arena *s, struct etcd_bytes in,
                        struct etcd_status *out) MUST_CHECK; /* but for `endpoint` */
-int etcd_decode_login(struct scratch *s, struct etcd_bytes in, const char **token) MUST_CHECK;
+int etcd_decode_login(struct arena *s, struct etcd_bytes in, const char **token) MUST_CHECK;
 
 #endif

@@ -23,7 +23,7 @@ static void free_if_over(struct call *c)
     struct etcd_client *client = c->client;
     if (!c->is_heard || vtimer_is_armed(&c->request) || vtimer_is_armed(&c->answer))
         return;
-    arena_free(&c->arena);
+    arena_fini(&c->arena);
     free(c);
     if (--client->n_calls == 0 && client->is_disconnected)
         free(client);

@@ -32,7 +32,7 @@ static void release(struct etcd_watcher *w)
     vtimer_disarm(&w->deliver);
     vtimer_disarm(&w->noticed);
     list_remove(&w->link);
-    arena_free(&w->arena);
+    arena_fini(&w->arena);
     free(w);
 }
 
@@ -74,7 +74,7 @@ static bool tell(struct etcd_watcher *w, const struct etcd_change *changes, size
 {
     struct etcd_model *m = w->client->model;
     struct arena a = {0};
-    struct etcd_event *events = arena_new(&a, n_changes * sizeof(*events));
+    struct etcd_event *events = arena_zalloc(&a, n_changes * sizeof(*events));
     size_t n = 0;
     for (size_t i = 0; i < n_changes; i++)
         if (is_watched(w, &changes[i].kv))
@@ -90,7 +90,7 @@ static bool tell(struct etcd_watcher *w, const struct etcd_change *changes, size
         w->handler.events(w->handler.arg, &header, events, n);
         w->is_telling = false;
     }
-    arena_free(&a);
+    arena_fini(&a);
     return n > 0;
 }
 

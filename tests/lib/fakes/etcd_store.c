@@ -20,7 +20,7 @@ void etcd_store_fini(struct etcd_store *s)
     free(s->log);
     free(s->keys);
     free(s->leases);
-    arena_free(&s->arena);
+    arena_fini(&s->arena);
 }
 
 /* Room for one more in a vector. */
@@ -169,7 +169,7 @@ static bool decide(const struct etcd_store *s, const struct etcd_txn *t, struct 
         out->succeeded = out->succeeded && holds(s, &t->compares[i]);
     const struct etcd_op *ops = out->succeeded ? t->then : t->otherwise;
     out->n = out->succeeded ? t->n_then : t->n_otherwise;
-    struct etcd_op_result *results = arena_new(a, out->n * sizeof(*results));
+    struct etcd_op_result *results = arena_zalloc(a, out->n * sizeof(*results));
     out->ops = results;
     for (size_t i = 0; i < out->n; i++) {
         results[i].type = ops[i].type;
@@ -177,7 +177,7 @@ static bool decide(const struct etcd_store *s, const struct etcd_txn *t, struct 
             return false;
         if (ops[i].type != ETCD_TXN)
             continue;
-        struct etcd_txn_result *nested = arena_new(a, sizeof(*nested));
+        struct etcd_txn_result *nested = arena_zalloc(a, sizeof(*nested));
         results[i].txn = nested;
         if (!decide(s, ops[i].txn, a, nested))
             return false;
@@ -196,7 +196,7 @@ static void apply(const struct applying *x, const struct etcd_txn *t, const stru
             apply(x, ops[i].txn, results[i].txn, &way);
         } else if (ops[i].type == ETCD_GET) {
             const struct etcd_kv *kv = etcd_store_get(x->store, ops[i].key, ops[i].key_len, INT64_MAX);
-            struct etcd_kv *copy = kv != NULL ? arena_new(x->arena, sizeof(*copy)) : NULL;
+            struct etcd_kv *copy = kv != NULL ? arena_zalloc(x->arena, sizeof(*copy)) : NULL;
             if (copy != NULL)
                 *copy = etcd_kv_copy(x->arena, kv);
             results[i].kv = copy;
@@ -330,7 +330,7 @@ int etcd_store_range(const struct etcd_store *s, const struct etcd_range *r, int
         kvs[out->n].value_len = r->keys_only ? 0 : kv->value_len;
         out->n++;
     }
-    struct etcd_kv *copies = arena_new(a, out->n * sizeof(*copies));
+    struct etcd_kv *copies = arena_zalloc(a, out->n * sizeof(*copies));
     for (size_t i = 0; i < out->n; i++)
         copies[i] = etcd_kv_copy(a, &kvs[i]);
     out->kvs = copies;
@@ -350,7 +350,7 @@ struct etcd_kv etcd_kv_copy(struct arena *a, const struct etcd_kv *kv)
 
 static const struct etcd_op *copy_ops(struct arena *a, const struct etcd_op *ops, size_t n)
 {
-    struct etcd_op *copy = arena_new(a, n * sizeof(*copy));
+    struct etcd_op *copy = arena_zalloc(a, n * sizeof(*copy));
     for (size_t i = 0; i < n; i++) {
         copy[i] = ops[i];
         if (ops[i].type == ETCD_TXN) {
@@ -365,8 +365,8 @@ static const struct etcd_op *copy_ops(struct arena *a, const struct etcd_op *ops
 
 struct etcd_txn *etcd_txn_copy(struct arena *a, const struct etcd_txn *t)
 {
-    struct etcd_txn *copy = arena_new(a, sizeof(*copy));
-    struct etcd_compare *compares = arena_new(a, t->n_compares * sizeof(*compares));
+    struct etcd_txn *copy = arena_zalloc(a, sizeof(*copy));
+    struct etcd_compare *compares = arena_zalloc(a, t->n_compares * sizeof(*compares));
     for (size_t i = 0; i < t->n_compares; i++) {
         compares[i] = t->compares[i];
         compares[i].key = arena_copy(a, t->compares[i].key, t->compares[i].key_len);

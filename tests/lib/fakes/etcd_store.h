@@ -5,7 +5,7 @@
 #define TESTS_LIB_FAKES_ETCD_STORE_H
 
 #include "etcd/etcd.h"
-#include "tests/lib/c/arena.h"
+#include "base/arena.h"
 
 struct etcd_change {
     struct etcd_kv kv; /* of a delete: key and mod_revision */

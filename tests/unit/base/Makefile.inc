@@ -1,4 +1,5 @@
 unit_tests += \
+	tests/unit/base/test_arena \
 	tests/unit/base/test_buf \
 	tests/unit/base/test_map \
 	tests/unit/base/test_nearest \
