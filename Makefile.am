@@ -1,7 +1,8 @@
 ACLOCAL_AMFLAGS = -I m4
 
 ARFLAGS = cr
-AM_CPPFLAGS = -I$(top_srcdir)/src -DROLLCALL_CONFIG='"$(sysconfdir)/rollcall/rollcalld.conf"'
+# With -I, the headers in src/sys and src/net would hide system headers of the same name.
+AM_CPPFLAGS = -iquote $(top_srcdir)/src -DROLLCALL_CONFIG='"$(sysconfdir)/rollcall/rollcalld.conf"'
 AM_CFLAGS = -std=gnu11 $(RC_WARN) $(RC_SANITIZE) -fno-strict-aliasing -pthread $(LDNS_CFLAGS) $(INIH_CFLAGS) $(CURL_CFLAGS) $(JANSSON_CFLAGS) \
 	$(SQLITE_CFLAGS) $(NGHTTP2_CFLAGS) $(OPENSSL_CFLAGS) $(PROTOBUF_C_CFLAGS) $(CARES_CFLAGS) $(MICROHTTPD_CFLAGS) $(GNUTLS_CFLAGS) \
 	$(SECCOMP_CFLAGS)

@@ -7,6 +7,13 @@
 uint64_t clock_mono_ms(void); /* CLOCK_BOOTTIME: counts suspend */
 uint64_t clock_wall_us(void); /* since 1970, for display and first revisions */
 
+/* The clocks as read at the start of an event loop iteration. */
+struct loop_time {
+    uint64_t now_ms;  /* lease clock */
+    uint64_t mono_ms; /* monotonic clock */
+    uint64_t wall_us; /* since 1970 */
+};
+
 #define CLOCK_TEXT_MAX 40
 enum clock_form {
     CLOCK_SHORT, /* "Dec 19 21:30:14" */

@@ -37,6 +37,11 @@
 struct core {
     struct core_parts parts;
     struct core_hooks hooks;
+    struct {
+        core_reply_fn *fn;
+        void *arg;
+    } handlers[CORE_HANDLERS_MAX];
+    size_t n_handlers;
     struct effects kept; /* between steps: replies and refused ops, in order */
     size_t n_refused;    /* of `kept`, ops that the store did not take */
     size_t n_writes;     /* ops and changes since the last turn ended */
@@ -81,6 +86,21 @@ void core_free(struct core *c)
     free(c);
 }
 
+uint64_t core_add_reply_handler(struct core *c, core_reply_fn *fn, void *arg)
+{
+    must(c->n_handlers < CORE_HANDLERS_MAX);
+    c->handlers[c->n_handlers].fn = fn;
+    c->handlers[c->n_handlers].arg = arg;
+    return (uint64_t)c->n_handlers++ << CORE_REQUEST_BITS;
+}
+
+static void deliver_reply(const struct core *c, const struct effect *reply)
+{
+    size_t i = reply->u.reply.request >> CORE_REQUEST_BITS;
+    must(i < c->n_handlers);
+    c->handlers[i].fn(c->handlers[i].arg, reply);
+}
+
 const struct core_parts *core_parts(const struct core *c)
 {
     return &c->parts;
@@ -98,7 +118,7 @@ void core_set_store(struct core *c, const struct store_vtable *vtable, struct st
     c->parts.store = store;
 }
 
-static void short_of_memory(struct core *c, const struct core_time *t)
+static void short_of_memory(struct core *c, const struct loop_time *t)
 {
     c->retry_ms = t->now_ms + RETRY_MS;
 }
@@ -113,7 +133,7 @@ static void keep_reply(struct effect *to, const struct effect *from)
 }
 
 /* Who asks what of the instance from now on: its probes, and the name of its host. */
-static void plan(struct core *c, const struct effect *change, const struct core_time *t)
+static void plan(struct core *c, const struct effect *change, const struct loop_time *t)
 {
     int rc = c->parts.residents != NULL ? residents_effect(c->parts.residents, change, t->mono_ms) : 0;
     if (health_effect(c->parts.health, change, t->now_ms) != 0 || rc != 0) {
@@ -148,7 +168,7 @@ void core_forget(struct core *c, const char *service, const char *id)
     }
 }
 
-static void apply_change(struct core *c, const struct effect *x, bool can_wait, const struct core_time *t)
+static void apply_change(struct core *c, const struct effect *x, bool can_wait, const struct loop_time *t)
 {
     publish_effect(c->parts.publisher, x, can_wait);
     if (x->type != EFFECT_CHANGE)
@@ -175,7 +195,7 @@ static bool has_reply(const struct effects *x, size_t from)
 
 /* Carries out the effects from `from` on, in their order, and moves those that live on to the front. Returns how many
  * ops the store did not take. */
-static size_t carry_out(struct core *c, struct effects *x, size_t from, const struct core_time *t)
+static size_t carry_out(struct core *c, struct effects *x, size_t from, const struct loop_time *t)
 {
     size_t keep = from, refused = 0;
     bool can_wait = !has_reply(x, from);
@@ -219,7 +239,7 @@ static void doubt(struct effect *reply)
 }
 
 /* Publishes, then gives the replies that were there when it began. A hook may feed events: what they add waits. */
-static bool give_replies(struct core *c, const struct core_time *t)
+static bool give_replies(struct core *c, const struct loop_time *t)
 {
     if (publish_flush(c->parts.publisher, t->now_ms, t->mono_ms) != 0) {
         short_of_memory(c, t);
@@ -237,7 +257,7 @@ static bool give_replies(struct core *c, const struct core_time *t)
         }
         if (is_outrun)
             doubt(&x);
-        c->hooks.reply(c->hooks.arg, &x);
+        deliver_reply(c, &x);
         description_unref(x.u.reply.desc);
     }
     effect_texts_free(texts);
@@ -247,7 +267,7 @@ static bool give_replies(struct core *c, const struct core_time *t)
 }
 
 /* Room for one more kept effect, if need be by giving out what is there. */
-static bool make_room(struct core *c, const struct core_time *t)
+static bool make_room(struct core *c, const struct loop_time *t)
 {
     if (c->kept.n < c->kept.cap)
         return true;
@@ -261,7 +281,7 @@ static bool make_room(struct core *c, const struct core_time *t)
     return give_replies(c, t) && c->kept.n < c->kept.cap;
 }
 
-static int feed(struct core *c, const struct event *ev, const struct core_time *t)
+static int feed(struct core *c, const struct event *ev, const struct loop_time *t)
 {
     size_t from = c->kept.n;
     int rc = registry_step(c->parts.registry, ev, t->now_ms, &c->kept);
@@ -287,7 +307,7 @@ static void keep_closed(struct core *c, uint64_t session)
     c->closed[c->closed_n++] = session;
 }
 
-void core_event(struct core *c, const struct event *ev, const struct core_time *t)
+void core_event(struct core *c, const struct event *ev, const struct loop_time *t)
 {
     c->has_work = true;
     bool has_room = make_room(c, t);
@@ -303,25 +323,25 @@ void core_event(struct core *c, const struct event *ev, const struct core_time *
         if (has_room)
             c->kept.items[c->kept.n++] = no;
         else
-            c->hooks.reply(c->hooks.arg, &no);
+            deliver_reply(c, &no);
     }
 }
 
-void core_renewals(struct core *c, struct event *renewals, size_t n, const struct core_time *t)
+void core_renewals(struct core *c, struct event *renewals, size_t n, const struct loop_time *t)
 {
     registry_look_ahead(c->parts.registry, renewals, n);
     for (size_t i = 0; i < n; i++)
         core_event(c, &renewals[i], t);
 }
 
-static int feed_refused(struct core *c, uint64_t ticket, const struct core_time *t)
+static int feed_refused(struct core *c, uint64_t ticket, const struct loop_time *t)
 {
     const struct store_news news = {.kind = NEWS_FAILED, .ticket = ticket};
     const struct event ev = {.type = EVENT_STORE, .u.news = &news};
     return feed(c, &ev, t);
 }
 
-int core_restore(struct core *c, const struct store_record *rec, const struct core_time *t)
+int core_restore(struct core *c, const struct store_record *rec, const struct loop_time *t)
 {
     size_t from = c->kept.n;
     c->has_work = true;
@@ -335,7 +355,7 @@ int core_restore(struct core *c, const struct store_record *rec, const struct co
     return rc;
 }
 
-void core_effects(struct core *c, struct effects *x, const struct core_time *t)
+void core_effects(struct core *c, struct effects *x, const struct loop_time *t)
 {
     c->has_work = true;
     (void)carry_out(c, x, 0, t);
@@ -357,7 +377,7 @@ bool core_is_full(const struct core *c)
 }
 
 void core_probe_done(struct core *c, uint64_t probe, enum check_status status, const char *output,
-                     const struct core_time *t)
+                     const struct loop_time *t)
 {
     struct event ev;
     if (health_done(c->parts.health, probe, status, output, t->now_ms, &ev))
@@ -367,7 +387,7 @@ void core_probe_done(struct core *c, uint64_t probe, enum check_status status, c
 
 /* ── the end of a turn ── */
 
-static bool feed_closed(struct core *c, const struct core_time *t)
+static bool feed_closed(struct core *c, const struct loop_time *t)
 {
     while (c->closed_n > 0) {
         struct event ev = {.type = EVENT_SESSION_CLOSED, .u.closed.session = c->closed[c->closed_n - 1]};
@@ -380,7 +400,7 @@ static bool feed_closed(struct core *c, const struct core_time *t)
 
 /* Ops the store refused when they were submitted. A retry by the registry may be refused again: those wait for the next
  * turn. */
-static bool feed_all_refused(struct core *c, const struct core_time *t)
+static bool feed_all_refused(struct core *c, const struct loop_time *t)
 {
     size_t n = c->n_refused;
     for (size_t i = 0; n > 0 && i < c->kept.n; n--) {
@@ -402,7 +422,7 @@ static bool is_idle(const struct store_news *news)
 }
 
 /* Feeds at most `max`. True if that is all that the store has to tell. */
-static bool feed_news(struct core *c, size_t max, const struct core_time *t)
+static bool feed_news(struct core *c, size_t max, const struct loop_time *t)
 {
     for (size_t fed = 0; fed < max; fed++) {
         if (c->news_at == c->news_n) {
@@ -420,7 +440,7 @@ static bool feed_news(struct core *c, size_t max, const struct core_time *t)
 }
 
 /* True if that is all there is. */
-static bool feed_hosts(struct core *c, const struct core_time *t)
+static bool feed_hosts(struct core *c, const struct loop_time *t)
 {
     struct event ev;
     for (int n = 0; c->parts.residents != NULL && residents_next(c->parts.residents, &ev); n++) {
@@ -431,7 +451,7 @@ static bool feed_hosts(struct core *c, const struct core_time *t)
     return true;
 }
 
-static void start_probes(struct core *c, const struct core_time *t)
+static void start_probes(struct core *c, const struct loop_time *t)
 {
     if (c->must_resync && c->retry_ms == 0) {
         c->must_resync =
@@ -460,7 +480,7 @@ static void give_back_spare(struct core *c)
     }
 }
 
-void core_begin(struct core *c, const struct core_time *t)
+void core_begin(struct core *c, const struct loop_time *t)
 {
     if (!c->parts.store_vtable->is_shared)
         return; /* what it has to tell changes nothing for the requests to come */
@@ -468,7 +488,7 @@ void core_begin(struct core *c, const struct core_time *t)
     c->n_writes = 0; /* of others */
 }
 
-void core_turn(struct core *c, const struct core_time *t)
+void core_turn(struct core *c, const struct loop_time *t)
 {
     c->has_work = false;
     c->retry_ms = 0;

@@ -134,7 +134,7 @@ void server_registry_options(const struct server *s, const struct config *c, str
 static int apply_registry(struct server *s, const struct inputs *in)
 {
     const struct config *c = in->config;
-    const struct core_time *t = turn_time(s->turn);
+    const struct loop_time *t = turn_time(s->turn);
     struct effects x;
     struct registry_options options;
     server_registry_options(s, c, &options);

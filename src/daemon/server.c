@@ -13,7 +13,6 @@
 #include <signal.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/random.h>
 #include <unistd.h>
 
 #include "base/clock.h"
@@ -22,6 +21,7 @@
 #include "etcd/io/client.h"
 #include "etcd/io/open.h"
 #include "sys/privileges.h"
+#include "sys/random.h"
 #include "sys/sd_notify.h"
 
 #define PROBE_FILES       2     /* of one probe: a script's pipe and process, or a second address that is tried */
@@ -29,14 +29,6 @@
 #define BEHIND_WARN_MS    1000
 #define FILES_BESIDE      512 /* descriptors beside connections and probes */
 #define HOST_NAME_MAX_LEN 256
-
-uint64_t server_random(void)
-{
-    uint64_t n;
-    if (getrandom(&n, sizeof(n), 0) != sizeof(n))
-        n = clock_wall_us() * UINT64_C(0x9e3779b97f4a7c15) ^ (uint64_t)getpid(); /* an old kernel in a bad moment */
-    return n;
-}
 
 static unsigned usable_cores(void)
 {
@@ -46,17 +38,6 @@ static unsigned usable_cores(void)
 }
 
 /* ── hooks of the core and the loop ── */
-
-static void on_reply(void *arg, const struct effect *reply)
-{
-    struct server *s = arg;
-    if (reply->u.reply.request == REQUEST_IMPORT)
-        imports_reply(s->imports, reply);
-    else if ((reply->u.reply.request & REQUEST_HTTP) != 0)
-        httpd_reply(s->httpd, reply);
-    else
-        control_reply(s->control, reply);
-}
 
 static void on_change(void *arg, const struct effect *change)
 {
@@ -112,7 +93,7 @@ static void on_turn_end(void *arg)
 static uint64_t on_next_ms(void *arg)
 {
     const struct server *s = arg;
-    const struct core_time *t = turn_time(s->turn);
+    const struct loop_time *t = turn_time(s->turn);
     bool has_node = s->node != NULL && !successor_has_registry(s);
     uint64_t next_ms = core_next_ms(s->core), http_ms = s->httpd != NULL ? httpd_next_ms(s->httpd) : UINT64_MAX;
     const uint64_t others_ms[] = {
@@ -178,7 +159,7 @@ static int make_core(struct server *s)
 {
     const struct config *c = s->inputs->config;
     uint64_t now_ms = turn_time(s->turn)->now_ms, revision = s->store_vtable->revision(s->store);
-    s->registry_id = server_random();
+    s->registry_id = random_u64();
     struct registry_options options;
     server_registry_options(s, c, &options);
     if (revision == 0 && !s->store_vtable->is_shared)
@@ -187,10 +168,10 @@ static int make_core(struct server *s)
         s->registry_id = s->predecessor.registry_id;
         revision = revision > s->predecessor.revision ? revision : s->predecessor.revision;
     }
-    if (answers_new(s->n_workers + 1, server_random(), &s->answers) != 0 ||
-        registry_new(&options, &c->dns.policy, revision, server_random(), now_ms, &s->registry) != 0 ||
+    if (answers_new(s->n_workers + 1, random_u64(), &s->answers) != 0 ||
+        registry_new(&options, &c->dns.policy, revision, random_u64(), now_ms, &s->registry) != 0 ||
         publisher_new(s->answers, s->registry, &s->publisher) != 0 ||
-        health_new(c->health.max_probes, server_random(), now_ms, &s->health) != 0 ||
+        health_new(c->health.max_probes, random_u64(), now_ms, &s->health) != 0 ||
         residents_new(s->hosts, &s->residents) != 0 || changes_new(c->registry.history, revision, &s->changes) != 0)
         return ERR_NOMEM;
     struct core_parts parts = {
@@ -203,7 +184,6 @@ static int make_core(struct server *s)
         .store = s->store,
     };
     struct core_hooks hooks = {.arg = s,
-                               .reply = on_reply,
                                .probe = server_probe,
                                .changed = on_changed,
                                .log = journal_change,
@@ -261,7 +241,7 @@ int server_start_workers(struct server *s, struct err *e)
     server_watch_upstreams(s);
     server_worker_options(s, s->inputs, &o);
     struct worker_parts parts = {
-        .wake = turn_wake, .wake_arg = s->turn, .key = server_random(), .limited = &s->limits.limited};
+        .wake = turn_wake, .wake_arg = s->turn, .key = random_u64(), .limited = &s->limits.limited};
     s->workers = calloc(s->n_workers, sizeof(struct worker *));
     if (s->workers == NULL)
         return ERR_NOMEM;
@@ -306,14 +286,14 @@ static int make_imports(struct server *s, struct err *e)
 {
     const struct config *c = s->inputs->config;
     bool is_needed = c->etcd.n_import + c->etcd.n_export > 0;
-    int rc = is_needed ? etcd_open(s->loop, s->inputs, server_random(), &s->etcd, e) : 0;
+    int rc = is_needed ? etcd_open(s->loop, s->inputs, random_u64(), &s->etcd, e) : 0;
     const struct imports_parts parts = {.etcd = s->etcd,
                                         .turn = s->turn,
                                         .registry = s->registry,
                                         .core = s->core,
                                         .inputs = s->inputs,
                                         .node = s->node,
-                                        .seed = server_random(),
+                                        .seed = random_u64(),
                                         .ready = server_imported,
                                         .arg = s};
     rc = rc == 0 ? imports_new(&parts, &s->imports) : rc;
@@ -332,16 +312,15 @@ static int make_parts(struct server *s, struct err *e)
         .arg = s, .begin = is_shared ? server_begin_turn : NULL, .end = on_turn_end, .next_ms = on_next_ms};
     s->loop = ev_loop_new(EVBACKEND_EPOLL | EVFLAG_NOENV);
     if (s->loop == NULL || turn_new(s->loop, &hooks, &s->turn) != 0 ||
-        hosts_new(server_random(), clock_mono_ms(), &s->hosts) != 0 ||
-        resolver_new(s->loop, s->hosts, &s->resolver) != 0)
+        hosts_new(random_u64(), clock_mono_ms(), &s->hosts) != 0 || resolver_new(s->loop, s->hosts, &s->resolver) != 0)
         return ERR_NOMEM;
-    s->mark = server_random();
+    s->mark = random_u64();
     s->forwarding =
         (struct forwarding){.loop = s->loop, .resolved = s->hosts, .changed = server_configure_workers, .arg = s};
     struct prober_options prober = {.loop = s->loop,
                                     .ca_file = s->inputs->config->health.ca_file,
                                     .max_kept = s->kept_probes,
-                                    .seed = server_random(),
+                                    .seed = random_u64(),
                                     .done = server_probe_done,
                                     .arg = s};
     int rc = set_id(s);

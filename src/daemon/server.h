@@ -189,7 +189,6 @@ int server_http_new(struct server *s, struct err *e) MUST_CHECK;
 void server_http_forget(struct server *s);     /* the files, if the start came no further */
 void server_http_look(const struct server *s); /* warns if the certificate's file is another one now */
 void server_http_limits(const struct config *c, struct httpd_limits *out);
-uint64_t server_random(void);
 
 /* info.c: the sections of INFO that are about the server. Returns how many. */
 size_t server_info(struct server *s, struct command_info out[CONTROL_INFO_MAX]);

@@ -21,6 +21,7 @@
 #include "store/io/backends.h"
 #include "store/io/sqlite.h"
 #include "sys/mkdir.h"
+#include "sys/random.h"
 
 #define SAVED_IN "/tmp/rollcalld-XXXXXX"
 
@@ -67,7 +68,7 @@ int server_store_open(struct server *s, struct err *e)
                                      .turn = s->turn,
                                      .inputs = s->inputs,
                                      .address = node_address(s, address),
-                                     .seed = server_random(),
+                                     .seed = random_u64(),
                                      .kept = notifying_kept,
                                      .kept_arg = s};
     int rc = node_new(&parts, &s->node, e);
@@ -115,7 +116,7 @@ static struct note *pop_note(struct server *s)
 
 void server_store_presume(struct server *s)
 {
-    const struct core_time *t = turn_time(s->turn);
+    const struct loop_time *t = turn_time(s->turn);
     struct effects x;
     effects_init(&x);
     for (struct note *n; (n = pop_note(s)) != NULL; free(n)) {

@@ -144,7 +144,7 @@ struct http_names {
 struct http_server {
     const struct core_parts *parts;         /* registry, publisher, changes, health, store */
     const struct registry_options *options; /* bounds of leases, sizes of descriptions */
-    const struct core_time *time;           /* of this turn */
+    const struct loop_time *time;           /* of this turn */
     const struct http_tokens *tokens;       /* NULL: everybody may do everything */
     struct http_names names[2];             /* of this server, beside `node`: its domains, and [http] names */
     const char *version;

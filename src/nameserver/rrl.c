@@ -11,6 +11,7 @@
 #include "base/log.h"
 #include "daemon/server.h"
 #include "forward/io/module.h"
+#include "sys/random.h"
 
 #define REVIEW_S  2.0
 #define RENEWAL_S 86400.0
@@ -36,7 +37,7 @@ static void on_review(struct ev_loop *loop, struct ev_timer *timer, int events)
 /* The secret before it is still accepted. */
 static void renew(struct limits *l)
 {
-    const uint64_t secret[] = {server_random(), server_random()};
+    const uint64_t secret[] = {random_u64(), random_u64()};
     _Static_assert(sizeof(secret) == COOKIE_SECRET_LEN, "all of it is random");
     memcpy(l->own.bytes[1], l->own.bytes[0], COOKIE_SECRET_LEN);
     memcpy(l->own.bytes[0], secret, COOKIE_SECRET_LEN);

@@ -121,7 +121,7 @@ static size_t choose(struct notify *n, struct notifier *to, const struct problem
     return n_all;
 }
 
-bool notify_compose(struct notify *n, struct notifier *to, const struct core_time *t, struct notify_message *m,
+bool notify_compose(struct notify *n, struct notifier *to, const struct loop_time *t, struct notify_message *m,
                     int *code)
 {
     size_t cap = 2 * n->problems->by_key.len + 1;

@@ -70,7 +70,7 @@ static void write_chunk(struct history *h)
     buf_fini(&value);
 }
 
-uint64_t history_turn(struct history *h, const struct core_time *t)
+uint64_t history_turn(struct history *h, const struct loop_time *t)
 {
     if (notices_after(h->notices, h->saved) == NULL)
         return UINT64_MAX;

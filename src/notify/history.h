@@ -32,7 +32,7 @@ void history_init(struct history *h, struct notices *n, const struct history_hoo
 void history_kept(struct history *h, const char *key, const void *value, size_t len);
 /* At the end of a turn, if this node writes it. Returns when there is work without an event (mono_ms; UINT64_MAX:
  * never). */
-uint64_t history_turn(struct history *h, const struct core_time *t);
+uint64_t history_turn(struct history *h, const struct loop_time *t);
 /* All that is new, now: the process ends. */
 void history_flush(struct history *h);
 

@@ -110,14 +110,14 @@ static bool is_quiet(const struct notify *n, const struct notifier *to, uint64_t
 
 /* ── the window ── */
 
-static void look_in(struct notifier *to, const struct core_time *t, uint64_t ms)
+static void look_in(struct notifier *to, const struct loop_time *t, uint64_t ms)
 {
     if (t->mono_ms + ms < to->look_ms)
         to->look_ms = t->mono_ms + ms;
 }
 
 /* Each is kept: a lease that has ended is known to nobody else. */
-static void judge(struct notify *n, struct notifier *to, struct problem *p, const struct core_time *t)
+static void judge(struct notify *n, struct notifier *to, struct problem *p, const struct loop_time *t)
 {
     p->wanted |= wants(n, to, p) ? to->bit : 0;
     bool is_news = (notify_news(n, p) & to->bit) != 0;
@@ -126,7 +126,7 @@ static void judge(struct notify *n, struct notifier *to, struct problem *p, cons
     to->values.is_old = to->values.is_old || is_news || ((p->told | p->due) & to->bit) != 0;
 }
 
-bool notify_judge(struct notify *n, const struct core_time *t)
+bool notify_judge(struct notify *n, const struct loop_time *t)
 {
     struct problem *p = n->judged != n->problems->n_changes ? problems_since(n->problems, n->judged) : NULL;
     for (size_t names = 0; p != NULL && names < NAMES_MAX; p = problems_next(n->problems, p)) {
@@ -146,7 +146,7 @@ bool notify_judge(struct notify *n, const struct core_time *t)
     return p == NULL;
 }
 
-static void look(struct notify *n, struct notifier *to, const struct core_time *t)
+static void look(struct notify *n, struct notifier *to, const struct loop_time *t)
 {
     bool is_held = false, has_new = false;
     to->look_ms = NEVER_MS;
@@ -173,7 +173,7 @@ static void look(struct notify *n, struct notifier *to, const struct core_time *
 
 /* ── sending ── */
 
-static void wait_after(struct notifier *to, const struct notify_outcome *o, const struct core_time *t)
+static void wait_after(struct notifier *to, const struct notify_outcome *o, const struct loop_time *t)
 {
     uint64_t asked_ms = (uint64_t)o->retry_after_s * 1000;
     to->wait_ms = to->wait_ms == 0 ? WAIT_MIN_MS : 2 * to->wait_ms;
@@ -183,13 +183,13 @@ static void wait_after(struct notifier *to, const struct notify_outcome *o, cons
     to->try_ms = t->mono_ms + (asked_ms > to->wait_ms ? asked_ms : to->wait_ms);
 }
 
-static void arm_repeat(struct notifier *to, const struct core_time *t)
+static void arm_repeat(struct notifier *to, const struct loop_time *t)
 {
     to->repeat_id = to->repeated = 0;
     to->repeat_ms = to->config->repeat_ms > 0 ? t->mono_ms + to->config->repeat_ms : NEVER_MS;
 }
 
-static void send(struct notify *n, struct notifier *to, const struct core_time *t)
+static void send(struct notify *n, struct notifier *to, const struct loop_time *t)
 {
     struct notify_message m;
     int code = 0;
@@ -206,7 +206,7 @@ static void send(struct notify *n, struct notifier *to, const struct core_time *
     }
 }
 
-static void delivered(struct notify *n, struct notifier *to, const struct core_time *t)
+static void delivered(struct notify *n, struct notifier *to, const struct loop_time *t)
 {
     to->sent++;
     to->is_plain = false;
@@ -241,7 +241,7 @@ static void delivered(struct notify *n, struct notifier *to, const struct core_t
 }
 
 bool notify_sent(struct notify *n, const char *notifier, uint64_t message, const struct notify_outcome *o,
-                 const struct core_time *t)
+                 const struct loop_time *t)
 {
     struct notifier *to = notify_find(n, notifier);
     if (to == NULL || to->on_way != message || message == 0)
@@ -261,7 +261,7 @@ bool notify_sent(struct notify *n, const char *notifier, uint64_t message, const
 /* ── turns ── */
 
 /* True: all problems were gone through, so the other notifiers have the next turns. */
-static bool turn_one(struct notify *n, struct notifier *to, const struct core_time *t)
+static bool turn_one(struct notify *n, struct notifier *to, const struct loop_time *t)
 {
     if (to->config == NULL || to->on_way != 0)
         return false;
@@ -280,7 +280,7 @@ static bool turn_one(struct notify *n, struct notifier *to, const struct core_ti
     return true;
 }
 
-void notify_turn(struct notify *n, const struct core_time *t)
+void notify_turn(struct notify *n, const struct loop_time *t)
 {
     problems_forget(n->problems, t->mono_ms, LAPSE_MS);
     silences_turn(n, t);
@@ -324,7 +324,7 @@ static void forget_bits(struct notify *n, uint64_t bits, bool only_common)
     }
 }
 
-void notify_lead(struct notify *n, bool is_leader, const struct core_time *t)
+void notify_lead(struct notify *n, bool is_leader, const struct loop_time *t)
 {
     if (is_leader == n->is_leader)
         return;
@@ -350,7 +350,7 @@ static const struct config_notify *section_of(const char *name, const struct con
     return i < count ? &to[i] : NULL;
 }
 
-static void add(struct notify *n, const struct config_notify *c, const struct core_time *t)
+static void add(struct notify *n, const struct config_notify *c, const struct loop_time *t)
 {
     size_t slot = 0;
     while (n->notifiers[slot].config != NULL)
@@ -362,7 +362,7 @@ static void add(struct notify *n, const struct config_notify *c, const struct co
     arm_repeat(to, t);
 }
 
-void notify_configure(struct notify *n, const struct config_notify *to, size_t count, const struct core_time *t)
+void notify_configure(struct notify *n, const struct config_notify *to, size_t count, const struct loop_time *t)
 {
     for (size_t i = 0; i < CONFIG_NOTIFY_MAX; i++) {
         struct notifier *old = &n->notifiers[i];

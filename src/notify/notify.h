@@ -37,15 +37,15 @@ int notify_new(const struct notify_hooks *h, struct notices *n, const char *send
 void notify_free(struct notify *n); /* before the notices; NULL is allowed */
 /* The sections that hold from now on; borrowed until the next call. Who was there before goes on, with a message that
  * is on its way; a new one is told what fails at present. */
-void notify_configure(struct notify *n, const struct config_notify *to, size_t count, const struct core_time *t);
+void notify_configure(struct notify *n, const struct config_notify *to, size_t count, const struct loop_time *t);
 /* A value that was kept; others are ignored. All of them right before this node begins to lead; silences also whenever
  * they change. */
 void notify_kept(struct notify *n, const char *key, const void *value, size_t len);
 /* All that is to be kept, now: the process ends. */
-void notify_flush(struct notify *n, const struct core_time *t);
+void notify_flush(struct notify *n, const struct loop_time *t);
 /* Whether this node tells what all nodes know; a server that is alone does. Any node tells what only it knows. At first
  * it does not. */
-void notify_lead(struct notify *n, bool is_leader, const struct core_time *t);
+void notify_lead(struct notify *n, bool is_leader, const struct loop_time *t);
 
 struct notify_outcome {
     int code;               /* 0; ERR_BADARG: it was refused, as it will be again; any other error: not now */
@@ -55,9 +55,9 @@ struct notify_outcome {
 /* What came of a message. True: the log should have a line, because it was delivered or is the first one that was
  * not. */
 bool notify_sent(struct notify *n, const char *notifier, uint64_t message, const struct notify_outcome *o,
-                 const struct core_time *t);
+                 const struct loop_time *t);
 /* At the end of each turn, and when there is work without an event (mono_ms; UINT64_MAX: never). */
-void notify_turn(struct notify *n, const struct core_time *t);
+void notify_turn(struct notify *n, const struct loop_time *t);
 uint64_t notify_next_ms(const struct notify *n);
 
 #define SILENCE_NOTE_MAX 100
@@ -69,7 +69,7 @@ struct notify_silence {
 };
 /* Nothing of this service is told before `until_us` (wall clock); what still fails then is. 0: from now on it is told
  * again. ERR_BADARG (a name that cannot be, a long note), ERR_LIMIT, ERR_NOMEM. */
-int notify_silence(struct notify *n, const struct notify_silence *s, const struct core_time *t,
+int notify_silence(struct notify *n, const struct notify_silence *s, const struct loop_time *t,
                    struct err *e) MUST_CHECK;
 /* Those that last: index 0 and on; false after the last. */
 bool notify_silence_at(const struct notify *n, size_t index, struct notify_silence *out);

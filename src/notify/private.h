@@ -88,15 +88,15 @@ static inline bool notify_is_held(const struct notifier *to, const struct proble
 struct notifier *notify_find(struct notify *n, const char *name); /* NULL: there is none */
 /* Looks who wants to know of problems that have changed, and opens their windows; as many as a turn has time for. True:
  * that were all. */
-bool notify_judge(struct notify *n, const struct core_time *t);
+bool notify_judge(struct notify *n, const struct loop_time *t);
 
 /* compose.c: all that is due, or (to->repeats) what still lasts. False: nothing is left to tell, or there is no
  * memory (`*code`). Valid until the next one, or notify_free. */
-bool notify_compose(struct notify *n, struct notifier *to, const struct core_time *t, struct notify_message *m,
+bool notify_compose(struct notify *n, struct notifier *to, const struct loop_time *t, struct notify_message *m,
                     int *code);
 
 /* state.c: a slice of what has to be kept, as much as a turn has time for. False: there is nothing at present. */
-bool notify_keep(struct notify *n, const struct core_time *t);
+bool notify_keep(struct notify *n, const struct loop_time *t);
 uint64_t notify_keep_ms(const struct notifier *from); /* when there is something to do */
 void notify_forget(struct notify *n, struct notifier *from);
 
@@ -105,7 +105,7 @@ void notify_forget(struct notify *n, struct notifier *from);
 bool silence_covers(const struct notify *n, const struct problem *p);
 /* Does a name or pattern, as somebody wrote it, mean this? Both are labels, or nearly. */
 bool notify_matches(const char *pattern, const char *name);
-void silences_turn(struct notify *n, const struct core_time *t);
+void silences_turn(struct notify *n, const struct loop_time *t);
 void silence_recall(struct notify *n, const char *service, const char *value, size_t len);
 void silences_free(struct notify *n);
 

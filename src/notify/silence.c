@@ -84,7 +84,7 @@ static int check(const char *service, struct err *e)
     return err_set(e, ERR_BADARG, "\"%.70s\" should be a service, or a pattern, as db-* or *", service);
 }
 
-int notify_silence(struct notify *n, const struct notify_silence *s, const struct core_time *t, struct err *e)
+int notify_silence(struct notify *n, const struct notify_silence *s, const struct loop_time *t, struct err *e)
 {
     char folded[SERVICE_NAME_MAX + 1];
     int rc = check(s->service, e);
@@ -113,7 +113,7 @@ void silence_recall(struct notify *n, const char *service, const char *value, si
         (void)!set(n, &x, NULL); /* no memory: somebody is told too much */
 }
 
-void silences_turn(struct notify *n, const struct core_time *t)
+void silences_turn(struct notify *n, const struct loop_time *t)
 {
     for (struct list *at = n->silences.next, *next; at != &n->silences; at = next) {
         struct silence *s = CONTAINER_OF(at, struct silence, link);

@@ -69,7 +69,7 @@ uint64_t notify_keep_ms(const struct notifier *from)
     return from->values.is_writing ? 0 : from->values.is_old ? from->values.next_ms : NEVER_MS;
 }
 
-bool notify_keep(struct notify *n, const struct core_time *t)
+bool notify_keep(struct notify *n, const struct loop_time *t)
 {
     size_t i = 0;
     while (i < CONFIG_NOTIFY_MAX && (n->notifiers[i].config == NULL || notify_keep_ms(&n->notifiers[i]) > t->mono_ms))
@@ -86,7 +86,7 @@ bool notify_keep(struct notify *n, const struct core_time *t)
     return true;
 }
 
-void notify_flush(struct notify *n, const struct core_time *t)
+void notify_flush(struct notify *n, const struct loop_time *t)
 {
     while (!notify_judge(n, t)) {
     }

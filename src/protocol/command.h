@@ -62,7 +62,7 @@ struct command_server {
     const struct notices *notices;
     struct notify *notify;
     const struct registry_options *options; /* bounds of leases, sizes of descriptions */
-    const struct core_time *time;           /* of this turn, kept current by the owner */
+    const struct loop_time *time;           /* of this turn, kept current by the owner */
     const char *version;
     const char *password;            /* NULL: AUTH is not needed */
     const struct command_info *info; /* in the order of INFO */

@@ -16,6 +16,8 @@ libsys_a_SOURCES = \
 	src/sys/mkdir.h \
 	src/sys/privileges.c \
 	src/sys/privileges.h \
+	src/sys/random.c \
+	src/sys/random.h \
 	src/sys/sandbox.c \
 	src/sys/sandbox.h \
 	src/sys/sd_notify.c \

@@ -28,7 +28,7 @@ struct turn {
     struct ev_async wake;
     struct lease_clock clock;
     bool is_held;
-    struct core_time time;
+    struct loop_time time;
     uint64_t turns, longest_ms, sum_ms, by_length[TURN_LENGTHS];
     uint64_t minute_ms, this_ms, last_ms; /* when this minute began; its longest turn, and that of the one before */
     uint64_t told_ms;                     /* a long turn; 0: never */
@@ -153,7 +153,7 @@ void turn_hold(struct turn *t, bool is_held)
     t->is_held = is_held;
 }
 
-const struct core_time *turn_time(const struct turn *t)
+const struct loop_time *turn_time(const struct turn *t)
 {
     return &t->time;
 }

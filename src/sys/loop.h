@@ -7,10 +7,12 @@
 #ifndef SYS_LOOP_H
 #define SYS_LOOP_H
 
+#include <stdbool.h>
+
 #include <ev.h>
 
+#include "base/clock.h"
 #include "base/err.h"
-#include "core/core.h"
 
 struct turn;
 
@@ -30,7 +32,7 @@ void turn_begin(struct turn *t);
 /* While it is held the lease clock stands still: no lease ends. */
 void turn_hold(struct turn *t, bool is_held);
 /* Of the current turn; the pointer is good for the turn's life. */
-const struct core_time *turn_time(const struct turn *t);
+const struct loop_time *turn_time(const struct turn *t);
 
 #define TURN_LENGTHS 11
 extern const uint32_t turn_lengths_ms[TURN_LENGTHS]; /* upper bounds; the last is for all */

@@ -38,9 +38,9 @@ static double cpu_s(void)
     return (double)t.tv_sec + (double)t.tv_nsec / 1e9;
 }
 
-static struct core_time now(const struct story *s)
+static struct loop_time now(const struct story *s)
 {
-    return (struct core_time){
+    return (struct loop_time){
         .mono_ms = s->scene.now_ms, .now_ms = s->scene.now_ms, .wall_us = 1700000000000000 + s->scene.now_ms * 1000};
 }
 
@@ -78,7 +78,7 @@ static unsigned on_minute(void *arg, uint64_t wall_us)
 
 static void turn(struct story *s)
 {
-    struct core_time t = now(s);
+    struct loop_time t = now(s);
     double from = cpu_s();
     for (size_t i = 0; i < NOTIFIERS; i++) {
         uint64_t id = s->ways[i].id;
@@ -100,7 +100,7 @@ static void name(char service[32], char id[32], unsigned i)
 
 static void silence(struct story *s, unsigned count)
 {
-    struct core_time t = now(s);
+    struct loop_time t = now(s);
     char pattern[32];
     for (unsigned i = 0; i < count; i++) {
         const struct notify_silence x = {.service = pattern, .until_us = t.wall_us + 3600000000, .note = ""};
@@ -124,7 +124,7 @@ static void run(const struct row *r, const struct config *c)
     scene_init(&s.scene, &(struct scene_options){0});
     must(notices_new(1000, 7, s.scene.registry, &s.notices) == 0 &&
          notify_new(&hooks, s.notices, "node", &s.notify) == 0);
-    struct core_time t = now(&s);
+    struct loop_time t = now(&s);
     notify_configure(s.notify, c->notify, c->n_notify, &t);
     notify_lead(s.notify, true, &t);
     silence(&s, r->silences);

@@ -148,12 +148,8 @@ static void configure(struct publisher *p, uint64_t now_ms)
 static void make_core(struct node *n)
 {
     static const struct service_policy policy = {.ttl_s = 5, .max_answers = 8};
-    const struct core_hooks hooks = {.arg = n,
-                                     .reply = on_reply,
-                                     .probe = on_probe,
-                                     .changed = on_changed,
-                                     .change = on_change,
-                                     .is_outrun = is_outrun};
+    const struct core_hooks hooks = {
+        .arg = n, .probe = on_probe, .changed = on_changed, .change = on_change, .is_outrun = is_outrun};
     uint64_t seed = rng_u64(&n->all->rng), now_ms = n->clock.now_ms;
     int rc = registry_new(&n->all->registry, &policy, 0, seed, now_ms, &n->registry);
     must(rc == 0);
@@ -176,6 +172,8 @@ static void make_core(struct node *n)
         .store = (struct store *)(void *)&n->store,
     };
     rc = core_new(&parts, &hooks, &n->core);
+    if (rc == 0)
+        core_add_reply_handler(n->core, on_reply, n);
     must(rc == 0);
 }
 

@@ -101,7 +101,7 @@ struct node {
     uint64_t copied_us;       /* when it had its first copy since etcd was restored; 0: not yet */
     uint64_t n_pauses;        /* how often its registry was told that it may promise nothing */
     struct lease_clock clock;
-    struct core_time time; /* of the turn */
+    struct loop_time time; /* of the turn */
     struct node_peers peers;
     struct node_store store;
     struct etcd *etcd;

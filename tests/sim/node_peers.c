@@ -8,7 +8,7 @@
 #include "base/must.h"
 #include "tests/sim/node.h"
 
-#define PASSED     (UINT64_C(1) << 62) /* requests of nodes, not of clients */
+#define PASSED     (UINT64_C(1) << (CORE_REQUEST_BITS - 1)) /* requests of nodes, not of clients */
 #define TEXT_MAX   256
 #define ROUNDS_MAX 10000 /* of questions that beget questions while their node ends */
 

@@ -22,7 +22,7 @@
 
 struct peers_options { /* all pointers are borrowed for the life of the peers */
     struct ev_loop *loop;
-    const struct core_time *time; /* of the turn */
+    const struct loop_time *time; /* of the turn */
     const char *node;             /* the name of this one */
     /* Is this the token of this process? What a node answers to the introduction; cluster_knows_token. */
     bool (*knows_token)(void *arg, const char *token);

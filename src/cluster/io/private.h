@@ -20,7 +20,7 @@ struct node {
     struct peers *peers;
     struct cluster *cluster;
     struct command_cluster hooks;
-    const struct core_time *time;
+    const struct loop_time *time;
     const struct config *config;
     uint64_t tell_ms;   /* of a start that waits: the next line */
     uint64_t copied_ms; /* when the first copy was complete; 0: it is not */

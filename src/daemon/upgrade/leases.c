@@ -35,7 +35,7 @@ FILE *server_leases_write(const struct server *s)
 
 void server_leases_take(struct server *s, int fd)
 {
-    const struct core_time *t = turn_time(s->turn);
+    const struct loop_time *t = turn_time(s->turn);
     char service[SERVICE_NAME_MAX + 1], id[INSTANCE_ID_MAX + 1];
     uint64_t left_ms;
     struct effects x;

@@ -127,6 +127,7 @@ int imports_new(const struct imports_parts *parts, struct imports **out)
         imports_free(m);
         return rc;
     }
+    m->request = core_add_reply_handler(parts->core, imports_reply, m) | 1;
     *out = m;
     return 0;
 }

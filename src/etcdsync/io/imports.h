@@ -38,8 +38,8 @@ void imports_counts(const struct imports *m, struct import_counts *out);
 /* The key that an instance was placed for, as "etcd:/svc/web/a"; NULL: it was not. */
 const char *imports_key(const struct registry *r, const char *service, const char *id);
 
-/* Hooks of the core, in a cluster: the reply to a request that is REQUEST_IMPORT, and each change. */
-void imports_reply(struct imports *m, const struct effect *reply);
+/* Hooks of the core, in a cluster: the reply to a request, and each change. */
+void imports_reply(void *arg, const struct effect *reply);
 void imports_change(struct imports *m, const struct effect *change);
 
 #endif

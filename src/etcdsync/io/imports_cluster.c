@@ -54,7 +54,7 @@ static void settle(struct imports *m, const struct due *d)
 {
     const struct import_instance *wanted = import_find(m->import, d->service, d->id);
     const struct instance *there = registry_find(m->parts.registry, d->service, d->id);
-    struct event ev = {.request = REQUEST_IMPORT, .service = d->service, .id = d->id};
+    struct event ev = {.request = m->request, .service = d->service, .id = d->id};
     if (there != NULL && !description_is_imported(there->desc))
         return;
     if (wanted != NULL && (there == NULL || !description_is_same(there->desc, wanted->desc))) {
@@ -68,8 +68,9 @@ static void settle(struct imports *m, const struct due *d)
     }
 }
 
-void imports_reply(struct imports *m, const struct effect *reply)
+void imports_reply(void *arg, const struct effect *reply)
 {
+    struct imports *m = arg;
     const char *why = reply->u.reply.text;
     if (reply->u.reply.code == 0)
         return;

@@ -9,7 +9,7 @@
 struct imports {
     struct imports_parts parts;
     uint64_t patient_ms; /* until when a start waits; 0: it does not, any more */
-    const struct core_time *time;
+    const struct loop_time *time;
     struct import *import;
     struct effects effects;
     bool has_registry;        /* no other process does */
@@ -17,6 +17,7 @@ struct imports {
     char waits[ERR_TEXT_MAX]; /* for etcd, and why; "": it does not */
 
     /* of a node of a cluster */
+    uint64_t request; /* event.request of all submitted events */
     struct list due;  /* of struct due: names that may differ from what is registered */
     uint64_t look_ms; /* to look at all of them; UINT64_MAX: no need */
     bool is_leader;   /* and has looked */

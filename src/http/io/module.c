@@ -13,6 +13,7 @@
 #include "daemon/server.h"
 #include "net/netconf.h"
 #include "net/tls.h"
+#include "sys/random.h"
 #include "sys/secret.h"
 
 #define PEM_MAX (1024 * 1024)
@@ -120,7 +121,7 @@ int server_http_new(struct server *s, struct err *e)
         .app = {.arg = s, .figures = server_figures, .is_unready = server_is_unready},
         .registry = &c->registry.options,
         .tokens = s->inputs->tokens,
-        .seed = server_random(),
+        .seed = random_u64(),
     };
     if (s->http_secrets != NULL) {
         tls = (struct httpd_tls){.certificate = s->http_secrets->certificate,

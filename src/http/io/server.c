@@ -95,8 +95,9 @@ int httpd_listen(struct httpd *h, int fd, bool is_tls)
 
 /* ── the core ── */
 
-void httpd_reply(struct httpd *h, const struct effect *reply)
+static void on_reply(void *arg, const struct effect *reply)
 {
+    struct httpd *h = arg;
     uint64_t id = reply->u.reply.request;
     for (struct map_node *n = map_first(&h->asked, id); n != NULL; n = map_next(n)) {
         struct exchange *x = CONTAINER_OF(n, struct exchange, node);
@@ -216,6 +217,7 @@ int httpd_new(const struct httpd_options *o, struct httpd **out, struct err *e)
         httpd_free(h);
         return err_set(e, rc, "http: %s", rc == ERR_BADARG ? "certificate and key cannot be used" : err_meaning(rc));
     }
+    h->last_id = core_add_reply_handler(o->core, on_reply, h); /* request IDs count up from the tag */
     *out = h;
     return 0;
 }

@@ -1,6 +1,6 @@
 /* HTTP on sockets: libmicrohttpd parses and sends, on the control thread's loop; src/http says what is answered.
  *
- *     readable ──► request ──► http_call_run ──► core_event        httpd_reply, httpd_change (hooks of the core)
+ *     readable ──► request ──► http_call_run ──► core_event        reply handler, httpd_change
  *                                   │                                       │
  *                                   └──► waits, suspended ◄─────────────────┘
  *     httpd_flush, at the end of each turn, after core_turn: what is ready is sent
@@ -36,7 +36,7 @@ struct httpd_tls { /* PEM; copied by the TLS library */
 struct httpd_options { /* all pointers are borrowed for the server's life, but those of `tls` */
     struct ev_loop *loop;
     struct core *core;
-    const struct core_time *time; /* of the turn, kept current by the owner */
+    const struct loop_time *time; /* of the turn, kept current by the owner */
     const char *version, *node, *node_address;
     const struct notices *notices;
     struct answer_reader *reader; /* http_server.reader */
@@ -65,8 +65,7 @@ bool httpd_is_settled(const struct httpd *h); /* the core owes it nothing */
  * when its reply is sent. Requests that have not begun are not answered. */
 void httpd_finish(struct httpd *h);
 
-/* Hooks of the core. httpd_reply: for requests with REQUEST_HTTP set. httpd_change: each change, quiet ones, too. */
-void httpd_reply(struct httpd *h, const struct effect *reply);
+/* Call for every registry change, including quiet ones. */
 void httpd_change(struct httpd *h, const struct effect *change);
 /* After core_turn. */
 void httpd_flush(struct httpd *h);

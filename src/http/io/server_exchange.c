@@ -46,7 +46,7 @@ static void ask(struct exchange *x)
 {
     struct httpd *h = x->httpd;
     struct event ev = x->call.event;
-    x->id = ++h->last_id | REQUEST_HTTP;
+    x->id = ++h->last_id;
     ev.request = x->id;
     map_insert(&h->asked, &x->node, x->id);
     core_event(h->core, &ev, h->server.time);

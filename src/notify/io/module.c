@@ -14,6 +14,7 @@
 #include "base/clock.h"
 #include "base/log.h"
 #include "daemon/server.h"
+#include "sys/random.h"
 
 #define HISTORY 1000 /* notices */
 
@@ -74,7 +75,7 @@ int notifying_new(struct server *s)
     const struct notifiers_parts parts = {.loop = s->loop, .sender = sender, .sent = on_sent, .arg = s};
     s->notifier_hooks = (struct command_notifiers){.arg = s, .test = on_test};
     if (notifiers_new(&parts, &s->notifiers) != 0 ||
-        notices_new(HISTORY, server_random(), s->registry, &n->notices) != 0 ||
+        notices_new(HISTORY, random_u64(), s->registry, &n->notices) != 0 ||
         notify_new(&hooks, n->notices, sender, &n->notify) != 0)
         return ERR_NOMEM;
     history_init(&n->history, n->notices, &(struct history_hooks){.arg = s, .keep = on_keep});
@@ -178,7 +179,7 @@ static bool is_ready(const struct server *s)
 void notifying_turn(struct server *s)
 {
     struct notifying *n = &s->notifying;
-    const struct core_time *t = turn_time(s->turn);
+    const struct loop_time *t = turn_time(s->turn);
     if (!is_ready(s))
         return;
     if (s->node != NULL)

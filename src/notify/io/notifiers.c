@@ -11,6 +11,7 @@
 
 #include "base/clock.h"
 #include "daemon/server.h"
+#include "sys/random.h"
 
 struct notifiers {
     struct notifiers_parts parts;
@@ -66,11 +67,8 @@ static void write_error(struct resp_writer *w, const void *arg)
 void notifiers_test(struct notifiers *n, const char *name, struct control *control, uint64_t request)
 {
     struct notifier **to = find(n, name);
-    const struct notify_message m = {.id = server_random(),
-                                     .notifier = name,
-                                     .sender = n->parts.sender,
-                                     .wall_us = clock_wall_us(),
-                                     .is_test = true};
+    const struct notify_message m = {
+        .id = random_u64(), .notifier = name, .sender = n->parts.sender, .wall_us = clock_wall_us(), .is_test = true};
     struct err e;
     struct test *t = malloc(sizeof(*t));
     int rc = to == NULL                 ? err_set(&e, ERR_BADARG, "there is no section [notify %.63s]", name)

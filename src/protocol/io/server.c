@@ -3,8 +3,8 @@
  * A connection has a seat; a request carries seat, generation and sequence to the core and back, so that a reply finds
  * its connection in O(1) and one for a connection that is gone finds nobody:
  *
- *     63  62        43 42          24 23        0
- *     [0][ seat: 20 ][generation: 19][sequence: 24]      never 0: generations begin at 1. Bit 63: REQUEST_HTTP
+ *     63    62 61      42 41            24 23           0
+ *     [tag: 2] [seat: 20] [generation: 18] [sequence: 24]    never 0, because generations start at 1
  *
  * The end of a turn: the core has given its replies; each connection with something to do is flushed once. What a flush
  * makes possible (requests that waited, more of a snapshot) is done in another turn, which a zero timer brings about,
@@ -234,13 +234,13 @@ static void on_linger(struct ev_loop *loop, ev_timer *timer, int events)
 /* NULL: it is gone. */
 static struct conn *find_conn(const struct control *c, uint64_t request)
 {
-    uint64_t seat = request >> (GENERATION_BITS + REPLY_SEQ_BITS);
+    uint64_t seat = (request & ~c->request_tag) >> (GENERATION_BITS + REPLY_SEQ_BITS);
     uint64_t generation = (request >> REPLY_SEQ_BITS) & GENERATION_MASK;
 
     return seat < c->n_seats && c->seats[seat].generation == generation ? c->seats[seat].conn : NULL;
 }
 
-void control_reply(void *control, const struct effect *reply)
+static void on_reply(void *control, const struct effect *reply)
 {
     uint64_t request = reply->u.reply.request;
     struct conn *conn = find_conn(control, request);
@@ -298,6 +298,7 @@ int control_new(const struct control_options *o, struct control **out)
         return ERR_NOMEM;
     c->loop = o->loop;
     c->core = o->core;
+    c->request_tag = core_add_reply_handler(o->core, on_reply, c);
     c->server = (struct command_server){
         .registry = parts->registry,
         .residents = parts->residents,

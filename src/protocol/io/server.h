@@ -1,6 +1,6 @@
 /* The rollcall protocol on sockets: listeners, connections, watchers, on the control thread's loop.
  *
- *     readable ──► requests ──► core_event          control_reply, control_changed (hooks of the core)
+ *     readable ──► requests ──► core_event          reply handler, control_changed
  *                                                          │
  *     control_flush, at the end of each turn ◄─────────────┘  one send per connection
  *
@@ -32,7 +32,7 @@ struct control_limits {
 struct control_options { /* all pointers are borrowed for the control's life */
     struct ev_loop *loop;
     struct core *core;
-    const struct core_time *time; /* of the turn, kept current by the owner */
+    const struct loop_time *time; /* of the turn, kept current by the owner */
     const struct registry_options *registry;
     const char *version;
     const char *password; /* NULL: none */
@@ -64,8 +64,7 @@ void control_pause(struct control *c, bool is_paused);
  * answered. */
 void control_finish(struct control *c);
 
-/* The core's hooks; `control` is a struct control. */
-void control_reply(void *control, const struct effect *reply);
+/* Wakes the watchers; `control` is a struct control. */
 void control_changed(void *control);
 /* The reply to a request that somebody else was given, as command_notifiers.test: writes it by `write`. */
 void control_answer(struct control *c, uint64_t request, void (*write)(struct resp_writer *w, const void *arg),

@@ -194,7 +194,7 @@ static int owe_reply(struct conn *c, const struct event *ev, uint32_t *seq)
 
 static uint64_t request_number(const struct conn *c, uint32_t seq)
 {
-    return ((uint64_t)c->seat << (GENERATION_BITS + REPLY_SEQ_BITS)) |
+    return c->control->request_tag | ((uint64_t)c->seat << (GENERATION_BITS + REPLY_SEQ_BITS)) |
            ((uint64_t)c->control->seats[c->seat].generation << REPLY_SEQ_BITS) | seq;
 }
 

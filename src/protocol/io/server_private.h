@@ -59,6 +59,7 @@ struct seat {
 struct control {
     struct ev_loop *loop;
     struct core *core;
+    uint64_t request_tag; /* from core_add_reply_handler */
     struct command_server server;
     struct command_info info[CONTROL_INFO_MAX];
     struct control_limits limits;
@@ -82,7 +83,7 @@ struct control {
 };
 
 #define SEAT_BITS       20
-#define GENERATION_BITS 19
+#define GENERATION_BITS (CORE_REQUEST_BITS - SEAT_BITS - REPLY_SEQ_BITS)
 
 /* server.c */
 /* Has this turn no time for more requests? It has for one. Looks at the clock. */

@@ -283,7 +283,7 @@ void services_counts(const struct services *v, struct placed_counts *out)
 
 int services_check(const struct inputs *in, void (*tell)(const char *text))
 {
-    const struct core_time time = {.now_ms = 0};
+    const struct loop_time time = {.now_ms = 0};
     const struct config *c = in->config;
     struct services_parts parts = {.time = &time};
     struct services *v = NULL;

@@ -19,7 +19,7 @@ struct services_parts { /* borrowed */
     struct ev_loop *loop;
     struct registry *registry;
     struct core *core;
-    const struct core_time *time;
+    const struct loop_time *time;
 };
 
 int services_new(const struct services_parts *parts, struct services **out) MUST_CHECK;

@@ -9,6 +9,8 @@
 #include "http/consul/ids.h"
 #include "http/tokens.h"
 
+#define REQUEST_ID 1
+
 #define STEP_MS        100
 #define START_REVISION 1000
 #define STREAM_BUDGET  100 /* small: a list is written in many pieces */
@@ -36,7 +38,7 @@ static void on_reply(void *arg, const struct effect *reply)
 {
     struct http_world *w = arg;
     struct http_call *call = w->asking;
-    if (call != NULL && reply->u.reply.request == REQUEST_HTTP) {
+    if (call != NULL && reply->u.reply.request == REQUEST_ID) {
         w->asking = NULL;
         w->outcome = http_call_run(call, reply, false);
     }
@@ -62,8 +64,7 @@ static void on_change(void *arg, const struct effect *x)
 void http_world_init(struct http_world *w, const char *tokens)
 {
     static const struct service_policy policy = {.ttl_s = 5, .max_answers = 8};
-    struct core_hooks hooks = {
-        .arg = w, .reply = on_reply, .probe = on_probe, .changed = on_changed, .change = on_change};
+    struct core_hooks hooks = {.arg = w, .probe = on_probe, .changed = on_changed, .change = on_change};
     struct err e;
     memset(w, 0, sizeof(*w));
     w->options =
@@ -76,7 +77,7 @@ void http_world_init(struct http_world *w, const char *tokens)
                                   .max_instances = 20000,
                                   .expiry_slice = 1000,
                                   .limits = {.tags = 8, .meta = 16, .ports = 8, .checks = 4, .meta_bytes = 2048}};
-    w->time = (struct core_time){.now_ms = 1000, .mono_ms = 1000, .wall_us = 1700000000000000};
+    w->time = (struct loop_time){.now_ms = 1000, .mono_ms = 1000, .wall_us = 1700000000000000};
     must(registry_new(&w->options, &policy, START_REVISION, 1, w->time.now_ms, &w->registry) == 0);
     must(store_memory.open(NULL, NULL, NULL, &w->store, &e) == 0);
     must(health_new(16, 1, w->time.now_ms, &w->health) == 0);
@@ -89,6 +90,7 @@ void http_world_init(struct http_world *w, const char *tokens)
                                .store_vtable = &store_memory,
                                .store = w->store};
     must(core_new(&parts, &hooks, &w->core) == 0);
+    core_add_reply_handler(w->core, on_reply, w);
     must(tokens == NULL || http_tokens_parse(tokens, strlen(tokens), "tokens", &w->tokens, &e) == 0);
     w->server = (struct http_server){.parts = core_parts(w->core),
                                      .notices = w->notices,
@@ -158,7 +160,7 @@ static void run(struct http_world *w, struct http_call *call)
             continue;
         }
         struct event ev = call->event;
-        ev.request = REQUEST_HTTP;
+        ev.request = REQUEST_ID;
         w->asking = call;
         core_event(w->core, &ev, &w->time);
         http_event_release(&ev);

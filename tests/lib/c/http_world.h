@@ -21,7 +21,7 @@ struct http_world {
     struct changes *changes;
     struct notices *notices;
     struct core *core;
-    struct core_time time;
+    struct loop_time time;
     struct http_server server;
     struct http_waiters waiters;
     struct http_tokens *tokens;

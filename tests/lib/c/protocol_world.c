@@ -152,14 +152,13 @@ static const struct registry_options defaults = {
 void protocol_world_init(struct protocol_world *w, const char *password)
 {
     static const struct service_policy policy = {.ttl_s = 5, .max_answers = 8};
-    struct core_hooks hooks = {
-        .arg = w, .reply = on_reply, .probe = on_probe, .changed = on_changed, .change = on_change};
+    struct core_hooks hooks = {.arg = w, .probe = on_probe, .changed = on_changed, .change = on_change};
     const struct notify_hooks notify_hooks = {.arg = w, .keep = on_keep}; /* there are no notifiers */
     struct err e;
 
     memset(w, 0, sizeof(*w));
     w->options = defaults;
-    w->time = (struct core_time){.now_ms = 1000, .mono_ms = 1000, .wall_us = 1700000000000000};
+    w->time = (struct loop_time){.now_ms = 1000, .mono_ms = 1000, .wall_us = 1700000000000000};
     must(registry_new(&w->options, &policy, START_REVISION, 1, w->time.now_ms, &w->registry) == 0);
     must(store_memory.open(NULL, NULL, NULL, &w->store, &e) == 0);
     must(health_new(16, 1, w->time.now_ms, &w->health) == 0);
@@ -176,6 +175,7 @@ void protocol_world_init(struct protocol_world *w, const char *password)
                                .store_vtable = &store_memory,
                                .store = w->store};
     must(core_new(&parts, &hooks, &w->core) == 0);
+    core_add_reply_handler(w->core, on_reply, w);
     w->server = (struct command_server){.registry = w->registry,
                                         .publisher = parts.publisher,
                                         .residents = w->residents,

@@ -25,7 +25,7 @@ struct protocol_world {
     struct notices *notices;
     struct notify *notify;
     struct core *core;
-    struct core_time time;
+    struct loop_time time;
     struct command_server server;
     /* the connection */
     struct command_client client;

@@ -23,7 +23,7 @@
 #define ASKED_MAX  1000
 
 static struct ev_loop *loop;
-static struct core_time now; /* moved by the tests alone; the loop's timers look at it when they fire */
+static struct loop_time now; /* moved by the tests alone; the loop's timers look at it when they fire */
 static struct peers *peers;
 
 /* The other node. */

@@ -34,7 +34,7 @@ static struct world {
     const struct store_news *told; /* by a shared store, once */
 } w;
 
-static const struct core_time now = {.now_ms = 1000, .mono_ms = 5000, .wall_us = 7};
+static const struct loop_time now = {.now_ms = 1000, .mono_ms = 5000, .wall_us = 7};
 
 static void note(const char *fmt, ...) PRINTF_LIKE(1, 2);
 static void note(const char *fmt, ...)
@@ -317,8 +317,11 @@ static int setup_with(const struct store_vtable *vtable)
     memset(&w, 0, sizeof(w));
     w.next_ms = UINT64_MAX;
     struct core_parts parts = {.store_vtable = vtable};
-    struct core_hooks hooks = {.reply = on_reply, .probe = on_probe, .changed = on_changed, .is_outrun = is_outrun};
-    return core_new(&parts, &hooks, &w.core);
+    struct core_hooks hooks = {.probe = on_probe, .changed = on_changed, .is_outrun = is_outrun};
+    int rc = core_new(&parts, &hooks, &w.core);
+    if (rc == 0)
+        core_add_reply_handler(w.core, on_reply, NULL);
+    return rc;
 }
 
 static int setup(void **state)
@@ -361,6 +364,22 @@ static void reply_follows_publication(void **state)
     expect("committed(1) mark plan history flush reply(2,ok) reply(1,id1) wake ");
     core_turn(w.core, &now);
     expect("flush ");
+}
+
+static void on_other_reply(void *name, const struct effect *x)
+{
+    note("%s(%d) ", (const char *)name, (int)x->u.reply.request);
+}
+
+static void replies_go_to_the_handler_that_the_tag_selects(void **state)
+{
+    char names[][2] = {"a", "b", "c"};
+    for (int i = 0; i < 3; i++)
+        feed(EVENT_RENEW, core_add_reply_handler(w.core, on_other_reply, names[i]) | 7);
+    feed(EVENT_RENEW, 7);
+    expect("mark-lease mark-lease mark-lease mark-lease ");
+    core_turn(w.core, &now);
+    expect("flush a(7) b(7) c(7) reply(7,ok) ");
 }
 
 static void the_store_is_exchanged_when_all_is_settled(void **state)
@@ -667,6 +686,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_setup_teardown(reply_follows_publication, setup, teardown),
+        cmocka_unit_test_setup_teardown(replies_go_to_the_handler_that_the_tag_selects, setup, teardown),
         cmocka_unit_test_setup_teardown(the_store_is_exchanged_when_all_is_settled, setup, teardown),
         cmocka_unit_test_setup_teardown(who_waits_is_told_to_the_publisher, setup, teardown),
         cmocka_unit_test_setup_teardown(refused_op_is_fed_back, setup, teardown),

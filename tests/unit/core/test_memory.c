@@ -26,9 +26,9 @@ struct plane {
     int code[REQUESTS];
 };
 
-static struct core_time plane_time(const struct plane *p)
+static struct loop_time plane_time(const struct plane *p)
 {
-    return (struct core_time){
+    return (struct loop_time){
         .now_ms = p->s.now_ms, .mono_ms = p->s.now_ms + SCENE_LAG_MS, .wall_us = p->s.now_ms * 1000};
 }
 
@@ -61,7 +61,7 @@ static void on_reply(void *arg, const struct effect *reply)
 static void on_probe(void *arg, const struct probe_job *job)
 {
     struct plane *p = arg;
-    struct core_time t = plane_time(p);
+    struct loop_time t = plane_time(p);
     core_probe_done(p->core, job->probe, CHECK_NONE, "", &t); /* as when no process can be had */
 }
 
@@ -86,8 +86,9 @@ static void plane_init(struct plane *p)
         .store_vtable = &store_memory,
         .store = p->store,
     };
-    struct core_hooks hooks = {.arg = p, .reply = on_reply, .probe = on_probe, .changed = on_changed};
+    struct core_hooks hooks = {.arg = p, .probe = on_probe, .changed = on_changed};
     assert_int_equal(core_new(&parts, &hooks, &p->core), 0);
+    core_add_reply_handler(p->core, on_reply, p);
 }
 
 static void plane_fini(struct plane *p)
@@ -103,7 +104,7 @@ static void turns(struct plane *p, unsigned n)
 {
     for (unsigned i = 0; i < n; i++) {
         p->s.now_ms += TURN_MS;
-        struct core_time t = plane_time(p);
+        struct loop_time t = plane_time(p);
         core_turn(p->core, &t);
     }
 }
@@ -121,7 +122,7 @@ static struct description *describe(const char *id, const char *address, uint32_
 
 static void feed(struct plane *p, struct event ev)
 {
-    struct core_time t = plane_time(p);
+    struct loop_time t = plane_time(p);
     core_event(p->core, &ev, &t);
 }
 

@@ -11,9 +11,9 @@
 #define DELAY_MS  100 /* until a node knows what came of a message */
 #define SHOWN_MAX 6   /* notices of a line; of more only the numbers */
 
-struct core_time notify_now(const struct notify_world *w)
+struct loop_time notify_now(const struct notify_world *w)
 {
-    return (struct core_time){.now_ms = w->scene.now_ms,
+    return (struct loop_time){.now_ms = w->scene.now_ms,
                               .mono_ms = w->scene.now_ms + SCENE_LAG_MS,
                               .wall_us = NOTIFY_WORLD_US + w->scene.now_ms * 1000 + w->ahead_us};
 }
@@ -146,7 +146,7 @@ static void on_change(void *arg, const struct effect *x)
 
 static void make_node(struct notify_world *w, struct notify_node *node)
 {
-    struct core_time t = notify_now(w);
+    struct loop_time t = notify_now(w);
     *node = (struct notify_node){.world = w};
     const struct notify_hooks hooks = {.arg = node, .send = on_send, .keep = on_keep, .minute = on_minute};
     must(notices_new(100, 7, w->scene.registry, &node->notices) == 0);
@@ -202,7 +202,7 @@ void notify_world_fini(struct notify_world *w)
 
 void notify_reload(struct notify_world *w, const char *config)
 {
-    struct core_time t = notify_now(w);
+    struct loop_time t = notify_now(w);
     struct config *next = parse(config);
     for (size_t i = 0; i < w->n_nodes; i++)
         notify_configure(w->nodes[i].notify, next->notify, next->n_notify, &t);
@@ -218,7 +218,7 @@ static int take_kept(void *notify, const char *key, const void *value, size_t le
 
 void notify_set_leader(struct notify_world *w, int leader)
 {
-    struct core_time t = notify_now(w);
+    struct loop_time t = notify_now(w);
     if (w->leader >= 0)
         notify_lead(w->nodes[w->leader].notify, false, &t);
     w->leader = leader;
@@ -264,7 +264,7 @@ void notify_restart(struct notify_world *w, size_t node)
 
 static void turn(struct notify_node *node)
 {
-    struct core_time t = notify_now(node->world);
+    struct loop_time t = notify_now(node->world);
     for (size_t i = 0; i < NOTIFY_WAYS && !node->is_dead; i++) {
         if (node->ways[i].done_ms == 0 || node->ways[i].done_ms > t.now_ms)
             continue;

@@ -75,6 +75,6 @@ void notify_set_leader(struct notify_world *w, int node);
 void notify_add(struct notify_world *w, const char *service, const char *id, uint32_t lease_ms);
 /* What was received since the last call, a line for each message. Times are seconds since the beginning. */
 const char *notify_log(struct notify_world *w);
-struct core_time notify_now(const struct notify_world *w);
+struct loop_time notify_now(const struct notify_world *w);
 
 #endif

@@ -19,7 +19,7 @@ static unsigned writes;
 static struct registry *registry; /* nothing is in it */
 static struct notices *notices;
 static struct history history;
-static struct core_time now;
+static struct loop_time now;
 
 static void on_keep(void *arg, const char *key, const void *value, size_t len)
 {
@@ -46,7 +46,7 @@ static void begin(void)
 
 static int setup(void **state)
 {
-    now = (struct core_time){.mono_ms = 5000, .wall_us = 1700000000000000};
+    now = (struct loop_time){.mono_ms = 5000, .wall_us = 1700000000000000};
     writes = 0;
     assert_int_equal(kept_init(&kept), 0);
     assert_int_equal(registry_new(&(struct registry_options){.max_instances = 1}, &(struct service_policy){.ttl_s = 5},

@@ -43,7 +43,7 @@ static void expect(const char *log)
 
 static int try_silence(const char *service, uint64_t ms)
 {
-    struct core_time t = notify_now(&w);
+    struct loop_time t = notify_now(&w);
     struct err e;
     const struct notify_silence s = {.service = service, .until_us = t.wall_us + ms * 1000, .note = "deploying"};
     return notify_silence(w.nodes[0].notify, &s, &t, &e);
@@ -331,7 +331,7 @@ static void without_memory(void **state)
         begin(OPS);
         fails("web", "a");
         notify_advance(&w, 9800);
-        struct core_time t = notify_now(&w);
+        struct loop_time t = notify_now(&w);
         t.mono_ms += 1000;
         heap_fail_at(k);
         notify_turn(w.nodes[0].notify, &t);
