@@ -9,6 +9,7 @@ libbase_a_SOURCES = \
 	src/base/counter.h \
 	src/base/duration.c \
 	src/base/duration.h \
+	src/base/embed.h \
 	src/base/err.c \
 	src/base/err.h \
 	src/base/hash.c \
@@ -16,11 +17,9 @@ libbase_a_SOURCES = \
 	src/base/json.c \
 	src/base/json.h \
 	src/base/list.h \
-	src/base/log.c \
 	src/base/log.h \
 	src/base/map.c \
 	src/base/map.h \
-	src/base/must.c \
 	src/base/must.h \
 	src/base/nearest.c \
 	src/base/nearest.h \
@@ -33,3 +32,14 @@ libbase_a_SOURCES = \
 	src/base/utf8.h \
 	src/base/wheel.c \
 	src/base/wheel.h
+
+# A failed assertion aborts the process even in pure code, so every program needs the handler.
+libbase_a_SOURCES += src/base/io/must.c
+
+noinst_LIBRARIES += libbase_io.a
+libbase_io_a_SOURCES = \
+	src/base/io/clock.c \
+	src/base/io/clock.h \
+	src/base/io/log.c
+
+EXTRA_DIST += src/base/embed

@@ -1,40 +1,39 @@
-/* The one place below io/ that reads clocks; its callers in io/ and app/ hand the values down. */
+/* Dates are computed here because gmtime_r reads the environment and the time zone file. */
 #include "base/clock.h"
 
-#include <time.h>
+#include <stdbool.h>
+#include <stdio.h>
 
-#include "base/must.h"
+#define DAY_S             86400
+#define DAYS_IN_400_YEARS 146097 /* the period of the Gregorian calendar */
 
-static struct timespec read_clock(clockid_t id)
+static unsigned days_in_month(unsigned year, unsigned month)
 {
-    struct timespec ts;
-    int rc = clock_gettime(id, &ts);
-    must(rc == 0);
-    return ts;
-}
-
-uint64_t clock_mono_ms(void)
-{
-    struct timespec ts = read_clock(CLOCK_BOOTTIME);
-    return (uint64_t)ts.tv_sec * 1000 + (uint64_t)ts.tv_nsec / 1000000;
-}
-
-uint64_t clock_wall_us(void)
-{
-    struct timespec ts = read_clock(CLOCK_REALTIME);
-    return (uint64_t)ts.tv_sec * 1000000 + (uint64_t)ts.tv_nsec / 1000;
+    static const uint8_t days[] = {31, 28, 31, 30, 31, 30, 31, 31, 30, 31, 30, 31};
+    bool is_leap = year % 4 == 0 && (year % 100 != 0 || year % 400 == 0);
+    return month == 1 && is_leap ? 29 : days[month];
 }
 
 char *clock_format(uint64_t wall_us, enum clock_form form, char out[CLOCK_TEXT_MAX])
 {
-    time_t seconds = (time_t)(wall_us / 1000000);
-    struct tm utc;
-    size_t len = 0;
-    if (gmtime_r(&seconds, &utc) != NULL)
-        len = form == CLOCK_SHORT ? strftime(out, CLOCK_TEXT_MAX, "%b %d %H:%M:%S", &utc)
-              : form == CLOCK_ISO ? strftime(out, CLOCK_TEXT_MAX, "%Y-%m-%dT%H:%M:%SZ", &utc)
-                                  : strftime(out, CLOCK_TEXT_MAX, "%a, %d %b %Y %H:%M:%S +0000", &utc);
-    out[len] = '\0';
+    static const char months[][4] = {"Jan", "Feb", "Mar", "Apr", "May", "Jun",
+                                     "Jul", "Aug", "Sep", "Oct", "Nov", "Dec"};
+    static const char weekdays[][4] = {"Thu", "Fri", "Sat", "Sun", "Mon", "Tue", "Wed"}; /* from 1970-01-01 */
+    unsigned days = (unsigned)(wall_us / 1000000 / DAY_S), s = (unsigned)(wall_us / 1000000 % DAY_S);
+    unsigned year = 1970 + days / DAYS_IN_400_YEARS * 400, month = 0, day = days % DAYS_IN_400_YEARS + 1;
+    while (day > days_in_month(year, month)) {
+        day -= days_in_month(year, month);
+        month = (month + 1) % 12;
+        year += month == 0;
+    }
+    char hms[sizeof("23:59:59")];
+    snprintf(hms, sizeof(hms), "%02u:%02u:%02u", s / 3600 % 24, s / 60 % 60, s % 60);
+    if (form == CLOCK_SHORT)
+        snprintf(out, CLOCK_TEXT_MAX, "%.3s %02u %s", months[month], day, hms);
+    else if (form == CLOCK_ISO)
+        snprintf(out, CLOCK_TEXT_MAX, "%u-%02u-%02uT%sZ", year, month + 1, day, hms);
+    else
+        snprintf(out, CLOCK_TEXT_MAX, "%.3s, %02u %.3s %u %s +0000", weekdays[days % 7], day, months[month], year, hms);
     return out;
 }
 

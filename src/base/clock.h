@@ -1,11 +1,8 @@
-/* Clocks. Only io/ and app/ read them; everything else is handed `now`. */
+/* Time values and their formatting. The functions that read a clock are in base/io/clock.h. */
 #ifndef BASE_CLOCK_H
 #define BASE_CLOCK_H
 
 #include <stdint.h>
-
-uint64_t clock_mono_ms(void); /* CLOCK_BOOTTIME: counts suspend */
-uint64_t clock_wall_us(void); /* since 1970, for display and first revisions */
 
 /* The clocks as read at the start of an event loop iteration. */
 struct loop_time {
@@ -20,7 +17,7 @@ enum clock_form {
     CLOCK_ISO,   /* "2026-12-19T21:30:14Z" */
     CLOCK_MAIL,  /* "Sat, 19 Dec 2026 21:30:14 +0000", RFC 5322 */
 };
-/* That time in UTC; reads no clock. Returns out, "" if there is no such year. */
+/* Formats microseconds since 1970 as UTC. Returns `out`. */
 char *clock_format(uint64_t wall_us, enum clock_form form, char out[CLOCK_TEXT_MAX]);
 
 /* The lease clock: follows clock_mono_ms but moves at most LEASE_CLOCK_STEP_MS per call of advance,

@@ -1,10 +1,13 @@
 /* One line per event, key=value: `time=2026-01-31T23:59:59.123Z level=info event=ready dns=127.0.0.1:5300 ...`.
  * Values are quoted when they hold blanks, quotes or control bytes. Any thread may log. syslog has times of its own,
- * and so has systemd's journal: there a line begins with its priority, "<6>" (sd-daemon(3)). */
+ * and so has systemd's journal: there a line begins with its priority, "<6>" (sd-daemon(3)).
+ *
+ * Pure code may use only the levels and LOG_NUM, and logs through a callback. */
 #ifndef BASE_LOG_H
 #define BASE_LOG_H
 
 #include <stdbool.h>
+#include <stdio.h>
 
 #include "base/err.h"
 
@@ -25,6 +28,10 @@ void log_event(enum log_level level, const char *event, ...) __attribute__((sent
 
 /* A number as a log value, valid inside the full expression: LOG_NUM(port). */
 #define LOG_NUM(n) log_num((char[24]){0}, (long long)(n))
-const char *log_num(char out[24], long long n);
+static inline const char *log_num(char out[24], long long n)
+{
+    snprintf(out, 24, "%lld", n);
+    return out;
+}
 
 #endif

@@ -87,12 +87,12 @@ snippet_files = \
 	contrib/resolver/resolv.conf \
 	contrib/resolver/resolved.conf \
 	contrib/resolver/unbound.conf
-nodist_libcli_a_SOURCES = src/cli/snippet_files.c
-CLEANFILES += src/cli/snippet_files.c
+nodist_libcli_a_SOURCES = embedded/snippet_files.c
+CLEANFILES += embedded/snippet_files.c
 
-src/cli/snippet_files.c: src/http/embed $(snippet_files)
-	$(AM_V_GEN)$(MKDIR_P) src/cli && (cd $(srcdir) && sh src/http/embed snippet_files $(snippet_files)) >$@.tmp && mv $@.tmp $@
+embedded/snippet_files.c: src/base/embed $(snippet_files)
+	$(AM_V_GEN)$(MKDIR_P) embedded && (cd $(srcdir) && sh src/base/embed snippet_files $(snippet_files)) >$@.tmp && mv $@.tmp $@
 
 bin_PROGRAMS += rollcall
 rollcall_SOURCES = src/cli/main.c
-rollcall_LDADD = libcli.a $(PURE_LIBS)
+rollcall_LDADD = libcli.a libbase_io.a $(PURE_LIBS)

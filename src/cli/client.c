@@ -22,7 +22,7 @@
 #include <unistd.h>
 
 #include "base/buf.h"
-#include "base/clock.h"
+#include "base/io/clock.h"
 
 #define PASSWORD_MAX 1024
 #define SERVER_MAX   (NI_MAXHOST + 16)

@@ -12,7 +12,7 @@
 #include <string.h>
 
 #include "base/buf.h"
-#include "base/clock.h"
+#include "base/io/clock.h"
 #include "cli/json.h"
 #include "cli/screen.h"
 

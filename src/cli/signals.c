@@ -7,7 +7,7 @@
 #include <sys/signalfd.h>
 #include <time.h>
 
-#include "base/clock.h"
+#include "base/io/clock.h"
 
 static sigset_t before;
 

@@ -6,7 +6,7 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "base/clock.h"
+#include "base/io/clock.h"
 #include "daemon/server.h"
 
 /* The processor of each worker; empty: not pinned. */

@@ -6,7 +6,7 @@
  * once what this one has, and names are answered until that is done. */
 #include "config.h" /* _GNU_SOURCE */
 
-#include "base/clock.h"
+#include "base/io/clock.h"
 #include "base/log.h"
 #include "daemon/server.h"
 

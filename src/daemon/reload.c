@@ -168,11 +168,11 @@ void server_worker_options(struct server *s, const struct inputs *in, struct wor
     struct forward_options names;
     forwarding_options(&s->forwarding, c, &s->sockets, out, &names);
     out->forward.mark = s->mark;
-    resolver_configure(s->resolver, &names);
+    resolver_configure(s->resolver, &names.table);
     limits_options(&s->limits, in, out);
-    memcpy(s->forwarding.servers, out->forward.servers, sizeof(s->forwarding.servers));
-    s->forwarding.n_servers = out->forward.n_servers;
-    const struct forward_route *others = forward_route_find(&out->forward, (const uint8_t *)"", 1);
+    memcpy(s->forwarding.servers, out->forward.table.servers, sizeof(s->forwarding.servers));
+    s->forwarding.n_servers = out->forward.table.n_servers;
+    const struct forward_route *others = forward_route_find(&out->forward.table, (const uint8_t *)"", 1);
     s->upstreams.servers = others != NULL ? others->servers : 0;
     out->tcp = (struct tcp_options){
         .idle_ms = c->dns.tcp_idle_ms,

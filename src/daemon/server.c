@@ -15,7 +15,7 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "base/clock.h"
+#include "base/io/clock.h"
 #include "base/log.h"
 #include "core/io/log.h"
 #include "etcd/io/client.h"

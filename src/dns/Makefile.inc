@@ -11,6 +11,7 @@ libdns_a_SOURCES = \
 	src/dns/query.h \
 	src/dns/reverse.c \
 	src/dns/reverse.h \
+	src/dns/upstream.h \
 	src/dns/wire.h \
 	src/dns/zone.c \
 	src/dns/zone.h \
@@ -20,3 +21,8 @@ libdns_a_SOURCES = \
 	src/dns/zone_text.h \
 	src/dns/zone_type.c \
 	src/dns/zone_type.h
+
+noinst_LIBRARIES += libdns_io.a
+libdns_io_a_SOURCES = \
+	src/dns/io/zone_file.c \
+	src/dns/io/zone_file.h

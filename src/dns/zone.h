@@ -28,14 +28,11 @@ struct zone {
     struct zone_rrset *rrsets; /* grouped by owner and type; no order promised */
 };
 
-/* Reads `path` for the domain `apex` (also the initial $ORIGIN). Duplicate records are folded. Refused, with
+/* Parses `text` for the domain `apex` (also the initial $ORIGIN). Duplicate records are folded. Refused, with
  * "FILE:LINE: what is wrong, what would be right": syntax, names outside the domain, CNAME beside other data, CNAME
  * loops and chains over 8 links inside the zone, wildcards, DNAME, NS below the apex, two SOA, class other than IN, TTL
  * over 2^31-1, $INCLUDE. DNSSEC types (RRSIG, NSEC, ...) are refused too, and sets that do not fit a DNS message over
- * TCP. `default_ttl` where the file gives none. */
-int zone_load(const char *path, const struct dns_name *apex, uint32_t default_ttl, struct zone **out,
-              struct err *e) MUST_CHECK;
-/* The same from memory, for tests and fuzzing; `label` stands for the file name in errors. */
+ * TCP. `default_ttl` where the file gives none. `label` is the file name for error messages. */
 int zone_parse(const char *text, size_t len, const char *label, const struct dns_name *apex, uint32_t default_ttl,
                struct zone **out, struct err *e) MUST_CHECK;
 void zone_free(struct zone *z); /* NULL is allowed */

@@ -19,7 +19,6 @@
 #include "registry/registry.h"
 
 #define IMPORT_KEY_MAX 512         /* bytes; longer ones are skipped */
-#define IMPORT_ORIGIN  "etcd:"     /* before the key, where a service file has its name (registry_place) */
 #define IMPORT_OWN     "rollcall-" /* the last part of a key that begins so was written by export.h: it is not read */
 
 /* A range of keys, each of which continues with the name of a service: "/svc/" + "web/10.0.0.5:8080". */

@@ -26,9 +26,9 @@
 
 static const struct forward_route *cluster(const struct forward *f, const struct forward_failover *o, size_t i)
 {
-    for (size_t k = 0; k < f->o.n_routes; k++)
-        if (f->o.routes[k].number == o->where.clusters[i] && f->o.routes[k].is_cluster)
-            return &f->o.routes[k];
+    for (size_t k = 0; k < f->o.table.n_routes; k++)
+        if (f->o.table.routes[k].number == o->where.clusters[i] && f->o.table.routes[k].is_cluster)
+            return &f->o.table.routes[k];
     return NULL;
 }
 

@@ -242,19 +242,6 @@ void forward_fail(struct forward *f, struct forward_flight *fl, int ede, uint64_
 
 /* ── questions ── */
 
-const struct forward_route *forward_route_find(const struct forward_options *o, const uint8_t *exact, size_t len)
-{
-    for (size_t at = 0;; at += (size_t)exact[at] + 1) {
-        for (size_t i = 0; i < o->n_routes; i++) {
-            const struct dns_name *d = &o->routes[i].domain;
-            if (d->len == len - at && memcmp(d->wire, exact + at, d->len) == 0)
-                return &o->routes[i];
-        }
-        if (exact[at] == 0)
-            return NULL;
-    }
-}
-
 static bool wants_cookie(const struct forward_question *ask, const struct question *q)
 {
     return (q->extras & QUESTION_COOKIE) != 0 && ask->address.cookies != NULL;
@@ -364,7 +351,7 @@ static size_t answer_cached(struct forward *f, const struct forward_question *as
         return 0;
     counter_add(how.is_stale ? &f->counters.stale : &f->counters.cached, 1);
     if (how.is_ending) /* it will not be there for long */
-        forward_prefetch(f, query, forward_route_find(&f->o, q->exact, q->name_len), now_ms);
+        forward_prefetch(f, query, forward_route_find(&f->o.table, q->exact, q->name_len), now_ms);
     if (len > limit) {
         struct forward_status status = {.id = id, .flags = FORWARD_TRUNCATED, .ede = -1};
         return forward_write_status(query, &status, ask->packet);
@@ -382,7 +369,7 @@ static size_t answer_or_join(struct forward *f, const struct forward_question *a
     size_t len = answer_cached(f, ask, q, query, now_ms);
     if (len > 0)
         return len;
-    const struct forward_route *route = forward_route_find(&f->o, q->exact, q->name_len);
+    const struct forward_route *route = forward_route_find(&f->o.table, q->exact, q->name_len);
     const struct forward_kept *kept = is_root(route) ? forward_kept_find(q->exact, q->name_len, &at) : NULL;
     if (kept != NULL) {
         counter_add(&f->counters.kept, 1);
@@ -426,7 +413,7 @@ static size_t ask_clusters(struct forward *f, const struct forward_question *ask
 static const struct forward_route *find_cluster(const struct forward *f, const struct question *q,
                                                 struct forward_query *query)
 {
-    const struct forward_route *route = f->has_clusters ? forward_route_find(&f->o, q->exact, q->name_len) : NULL;
+    const struct forward_route *route = f->has_clusters ? forward_route_find(&f->o.table, q->exact, q->name_len) : NULL;
     if (route == NULL || !route->is_cluster)
         return NULL;
     query->bytes[2] &= (uint8_t) ~(DNS_RD >> 8);
@@ -537,7 +524,7 @@ void forward_free(struct forward *f)
 static void ask_anew(struct forward *f, struct forward_flight *fl, uint64_t now_ms)
 {
     const struct forward_query *q = &fl->query;
-    flight_begin(f, fl, forward_route_find(&f->o, q->bytes + DNS_HEADER_LEN, forward_query_name_len(q)), now_ms);
+    flight_begin(f, fl, forward_route_find(&f->o.table, q->bytes + DNS_HEADER_LEN, forward_query_name_len(q)), now_ms);
 }
 
 void forward_configure(struct forward *f, const struct forward_options *o, uint64_t now_ms)
@@ -551,8 +538,8 @@ void forward_configure(struct forward *f, const struct forward_options *o, uint6
             forward_path_retire(f, path);
     memcpy(&f->o, o, sizeof(*o));
     f->has_clusters = false;
-    for (size_t i = 0; i < o->n_routes; i++)
-        f->has_clusters |= o->routes[i].is_cluster;
+    for (size_t i = 0; i < o->table.n_routes; i++)
+        f->has_clusters |= o->table.routes[i].is_cluster;
     for (uint32_t i = 0; i < f->n_used; i++) /* their clusters have other numbers, perhaps */
         f->failovers[i].is_void = true;
     peers_reset(f);

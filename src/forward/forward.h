@@ -17,35 +17,13 @@
 
 #include "base/err.h"
 #include "dns/cookie.h"
-#include "dns/name.h"
+#include "dns/upstream.h"
 
-#define FORWARD_SERVERS_MAX 32 /* one bit each */
-#define FORWARD_ROUTES_MAX  64
-#define FORWARD_TRIES_MAX   8
-#define FORWARD_PATHS_MAX   512
-
-struct forward_server {
-    bool is_v6;
-    uint8_t address[16]; /* v4 in the first 4 */
-    uint16_t port;
-    uint32_t scope; /* of a link-local address; 0: none */
-};
-
-struct forward_route {
-    struct dns_name domain; /* folded exact; the root: everything else */
-    struct dns_name as;     /* folded exact: what the servers call it; len 0: the same */
-    uint32_t number;        /* by which service_policy.failover names it */
-    uint32_t servers;       /* bit i: servers[i]; 0: what is in the domain is refused */
-    /* 1: the domain is a part of ours that another cluster has. It is asked without RD for what it has itself, and is
-     * there within a second or not at all. */
-    uint32_t is_cluster;
-};
+#define FORWARD_TRIES_MAX 8
+#define FORWARD_PATHS_MAX 512
 
 struct forward_options {
-    struct forward_server servers[FORWARD_SERVERS_MAX]; /* with zeros in what is not used */
-    size_t n_servers;
-    struct forward_route routes[FORWARD_ROUTES_MAX];
-    size_t n_routes;
+    struct forward_table table;
     uint32_t timeout_ms; /* of a question, however often it is asked */
     uint32_t tries;      /* at most FORWARD_TRIES_MAX */
     bool has_random_case;
@@ -54,9 +32,6 @@ struct forward_options {
     /* of this process, for all who see its questions; 0: it does not look for servers that ask it in turn */
     uint64_t mark;
 };
-
-/* The route of the longest domain that a name is in; NULL: none. `exact`: the name in wire form, folded exact. */
-const struct forward_route *forward_route_find(const struct forward_options *o, const uint8_t *exact, size_t len);
 
 struct forward_hooks {
     void *arg;

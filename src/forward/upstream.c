@@ -193,7 +193,7 @@ static uint16_t path_open(struct forward *f, uint8_t server, bool is_tcp, uint64
     uint16_t path = is_tcp ? FORWARD_TCP_FROM : 0;
     while (path < FORWARD_PATHS_MAX && f->paths[path].is_open)
         path++;
-    if (path == FORWARD_PATHS_MAX || !f->hooks.open(f->hooks.arg, path, &f->o.servers[server], is_tcp))
+    if (path == FORWARD_PATHS_MAX || !f->hooks.open(f->hooks.arg, path, &f->o.table.servers[server], is_tcp))
         return FORWARD_NO_PATH;
     struct forward_path *p = &f->paths[path];
     *p = (struct forward_path){

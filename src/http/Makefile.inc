@@ -37,7 +37,6 @@ libhttp_a_SOURCES = \
 	src/http/origin.c \
 	src/http/origin.h \
 	src/http/page.c \
-	src/http/page.h \
 	src/http/route.c \
 	src/http/routes.h \
 	src/http/server.c \
@@ -69,9 +68,9 @@ page_files = \
 	src/http/page/services.js \
 	src/http/page/instances.js \
 	src/http/page/query.js
-nodist_libhttp_a_SOURCES = src/http/page_files.c
-CLEANFILES += src/http/page_files.c
-EXTRA_DIST += src/http/embed $(page_files)
+nodist_libhttp_a_SOURCES = embedded/page_files.c
+CLEANFILES += embedded/page_files.c
+EXTRA_DIST += $(page_files)
 
-src/http/page_files.c: src/http/embed $(page_files)
-	$(AM_V_GEN)$(MKDIR_P) src/http && (cd $(srcdir) && sh src/http/embed page_files $(page_files)) >$@.tmp && mv $@.tmp $@
+embedded/page_files.c: src/base/embed $(page_files)
+	$(AM_V_GEN)$(MKDIR_P) embedded && (cd $(srcdir) && sh src/base/embed page_files $(page_files)) >$@.tmp && mv $@.tmp $@

@@ -13,10 +13,11 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "base/clock.h"
+#include "base/io/clock.h"
 #include "base/must.h"
 #include "dns/proto.h"
 #include "net/acl.h"
+#include "net/sockopt.h"
 
 struct parked_query {
     int fd;
@@ -38,7 +39,7 @@ struct parked {
     _Alignas(struct parked_query) uint8_t ring[PARKED_BYTES];
 };
 
-_Static_assert(sizeof(struct sockaddr_storage) <= UINT8_MAX && PARKED_CONTROL_MAX <= UINT8_MAX, "lengths are bytes");
+_Static_assert(sizeof(struct sockaddr_storage) <= UINT8_MAX && PKTINFO_CONTROL_MAX <= UINT8_MAX, "lengths are bytes");
 _Static_assert(ANSWER_AGAIN_MAX <= DNS_UDP_MAX, "a query fits into the packet");
 
 int parked_new(struct answer_reader *reader, struct io_counters *counters, const struct cookies *cookies,
@@ -106,7 +107,7 @@ static void ring_pop(struct parked *p)
 /* Parks what was found cold, if it is wanted and there is room. */
 static void park(struct parked *p, int fd, const struct msghdr *h, const struct answer_item *item, uint8_t round)
 {
-    must(h->msg_controllen <= PARKED_CONTROL_MAX && item->again <= ANSWER_AGAIN_MAX);
+    must(h->msg_controllen <= PKTINFO_CONTROL_MAX && item->again <= ANSWER_AGAIN_MAX);
     size_t control_len = h->msg_control != NULL ? h->msg_controllen : 0;
     size_t size = sizeof(struct parked_query) + control_len + h->msg_namelen + item->again;
     size = (size + _Alignof(struct parked_query) - 1) & ~(_Alignof(struct parked_query) - 1);

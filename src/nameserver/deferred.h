@@ -11,9 +11,8 @@
 #include "nameserver/counters.h"
 
 /* Of queries and whom to tell, from 100 bytes for each to 400. What does not fit is dropped: the client asks again. */
-#define PARKED_BYTES       (1U << 20)
-#define PARKED_RUN         128 /* answered in one go at most, half a millisecond: others want their turn */
-#define PARKED_CONTROL_MAX CMSG_SPACE(sizeof(struct in6_pktinfo))
+#define PARKED_BYTES (1U << 20)
+#define PARKED_RUN   128 /* answered in one go at most, half a millisecond: others want their turn */
 
 struct parked;
 

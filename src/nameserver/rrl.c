@@ -7,7 +7,7 @@
 
 #include <string.h>
 
-#include "base/clock.h"
+#include "base/io/clock.h"
 #include "base/log.h"
 #include "daemon/server.h"
 #include "forward/io/module.h"

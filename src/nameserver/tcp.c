@@ -17,8 +17,8 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
-#include "base/clock.h"
 #include "base/hash.h"
+#include "base/io/clock.h"
 #include "base/must.h"
 #include "nameserver/tcp_private.h"
 

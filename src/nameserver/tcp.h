@@ -11,6 +11,7 @@
 
 #include "answer/answer.h"
 #include "base/err.h"
+#include "forward/io/acl.h"
 #include "forward/io/transport.h"
 #include "nameserver/counters.h"
 #include "net/acl.h"

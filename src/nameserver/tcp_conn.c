@@ -20,7 +20,7 @@
 #include <string.h>
 #include <sys/socket.h>
 
-#include "base/clock.h"
+#include "base/io/clock.h"
 #include "dns/wire.h"
 #include "nameserver/tcp_private.h"
 

@@ -29,9 +29,10 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "base/clock.h"
+#include "base/io/clock.h"
 #include "base/list.h"
 #include "dns/proto.h"
+#include "net/sockopt.h"
 
 #define BATCH    ANSWER_BATCH
 #define ROUNDS   4    /* at most 128 answers, half a millisecond, before others have their turn */
@@ -41,7 +42,7 @@
     (SLOT_LEN +                                                                                                        \
      64) /* an odd number of cache lines, so that the slots do not share their cache sets                   \
                      */
-#define CONTROL_LEN PARKED_CONTROL_MAX
+#define CONTROL_LEN PKTINFO_CONTROL_MAX
 
 _Static_assert(SLOT_LEN >= DNS_UDP_MAX, "an answer fits");
 _Static_assert(SLOT_STRIDE / 64 % 2 == 1, "odd number of cache lines");

@@ -6,6 +6,7 @@
 
 #include "answer/answer.h"
 #include "base/err.h"
+#include "forward/io/acl.h"
 #include "forward/io/transport.h"
 #include "nameserver/counters.h"
 #include "nameserver/deferred.h"

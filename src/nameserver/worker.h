@@ -5,6 +5,7 @@
 
 #include "answer/db/db.h"
 #include "base/err.h"
+#include "forward/io/acl.h"
 #include "nameserver/counters.h"
 #include "nameserver/tcp.h"
 #include "net/acl.h"

@@ -60,10 +60,3 @@ bool acl_permits(const struct acl *a, const struct sockaddr_storage *peer)
     memcpy(address, client.address, 16);
     return has(a->v6, a->n_v6, address);
 }
-
-enum answer_outside acl_for_outside(const struct acl_outside *o, const struct sockaddr_storage *peer)
-{
-    if (!o->is_forwarding)
-        return OUTSIDE_IS_REFUSED;
-    return acl_permits(&o->allow, peer) ? OUTSIDE_IS_FORWARDED : OUTSIDE_IS_PROHIBITED;
-}

@@ -5,8 +5,8 @@
 #include <stdbool.h>
 #include <sys/socket.h>
 
-#include "answer/answer.h"
 #include "config/config.h"
+#include "dns/cookie.h"
 
 #define ACL_MAX 128 /* a host with containers has many networks */
 
@@ -27,13 +27,5 @@ bool acl_add(struct acl *a, const struct config_network *network);
 bool acl_permits(const struct acl *a, const struct sockaddr_storage *peer);
 /* The address as the lists mean it, inside of `peer`, and what its cookies are made with. */
 struct cookie_client acl_client(const struct sockaddr_storage *peer, const struct cookies *cookies);
-
-/* What becomes of a client's questions outside the domains. */
-struct acl_outside {
-    bool is_forwarding;
-    struct acl allow;
-};
-
-enum answer_outside acl_for_outside(const struct acl_outside *o, const struct sockaddr_storage *peer);
 
 #endif

@@ -20,7 +20,7 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
-#include "base/clock.h"
+#include "base/io/clock.h"
 
 #define READ_BYTES  65536     /* more than a record of TLS has */
 #define READS       4         /* in a turn of the loop */

@@ -6,7 +6,7 @@
 
 #include "base/err.h"
 #include "config/config.h"
-#include "forward/forward.h"
+#include "dns/upstream.h"
 
 /* Calls `each` for every address of an interface that is up, with the network that it is directly connected to.
  * ERR_IO. */

@@ -1,6 +1,12 @@
-/* What every TCP connection of the control thread wants. */
+/* Socket options and ancillary data. */
 #ifndef NET_SOCKOPT_H
 #define NET_SOCKOPT_H
+
+#include <netinet/in.h>
+#include <sys/socket.h>
+
+/* Size in bytes of the ancillary data that holds a datagram's local address. Requires _GNU_SOURCE. */
+#define PKTINFO_CONTROL_MAX CMSG_SPACE(sizeof(struct in6_pktinfo))
 
 /* No delay for small messages, and a peer whose machine died is noticed within two minutes. Harmless on a Unix socket.
  */

@@ -233,18 +233,6 @@ static bool judge(const struct effect *x, enum notice_kind *out)
     return true;
 }
 
-char *notice_health(const struct effect *change, char out[NOTICE_WHY_MAX])
-{
-    const struct instance *i = change->u.change.instance;
-    if (change->u.change.why != NULL)
-        snprintf(out, NOTICE_WHY_MAX, "%s", change->u.change.why);
-    else if (i->owner != NULL)
-        snprintf(out, NOTICE_WHY_MAX, "node %.100s says so", i->owner->name);
-    else
-        (void)checks_why(i->checks, out);
-    return out;
-}
-
 static void count_served(struct notice *n, const struct service *s)
 {
     n->service = s->name;
@@ -254,12 +242,12 @@ static void count_served(struct notice *n, const struct service *s)
 
 static void follow_instance(struct notices *n, const struct effect *x, enum notice_kind kind, uint64_t wall_us)
 {
-    char why[NOTICE_WHY_MAX] = "";
+    char why[CHECKS_WHY_MAX] = "";
     struct description *desc = x->u.change.new_desc != NULL ? x->u.change.new_desc : x->u.change.old_desc;
     struct news news = {
         .desc = desc, .is_quiet = x->u.change.is_quiet, .has_lapsed = x->u.change.gone, .is_common = true};
     if (kind == NOTICE_CRITICAL || kind == NOTICE_FLAPPING)
-        notice_health(x, why);
+        effect_health_reason(x, why);
     news.notice = (struct notice){
         .number = 2 * x->u.change.revision,
         .wall_us = wall_us,

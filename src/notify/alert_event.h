@@ -55,11 +55,6 @@ static inline bool notice_lasted(const struct notice *n, uint64_t *ms)
 
 struct notices;
 
-#define NOTICE_WHY_MAX CHECKS_WHY_MAX
-/* Of an EFFECT_CHANGE of an instance: its worst check and what that said, here or at its owner; "" if there is none.
- * Returns out. */
-char *notice_health(const struct effect *change, char out[NOTICE_WHY_MAX]);
-
 /* Keeps `cap` notices as history (at least one). `hash_key`: for hashing names. The registry is borrowed. ERR_NOMEM. */
 int notices_new(uint32_t cap, uint64_t hash_key, const struct registry *r, struct notices **out) MUST_CHECK;
 void notices_free(struct notices *n); /* NULL is allowed */

@@ -280,3 +280,15 @@ int report_start(struct registry *r, struct op *op, uint64_t now_ms, struct effe
     op_free(r, op);
     return 0;
 }
+
+char *effect_health_reason(const struct effect *change, char out[CHECKS_WHY_MAX])
+{
+    const struct instance *i = change->u.change.instance;
+    if (change->u.change.why != NULL)
+        snprintf(out, CHECKS_WHY_MAX, "%s", change->u.change.why);
+    else if (i->owner != NULL)
+        snprintf(out, CHECKS_WHY_MAX, "node %.100s says so", i->owner->name);
+    else
+        (void)checks_why(i->checks, out);
+    return out;
+}

@@ -314,6 +314,10 @@ struct effect {
     } u;
 };
 
+/* Describes the health of the instance in an EFFECT_CHANGE: its worst check and that check's output, or the node that
+ * reported the state. Returns `out`, which is empty if there is no such check. */
+char *effect_health_reason(const struct effect *change, char out[CHECKS_WHY_MAX]);
+
 struct effect_texts;
 
 /* A reused vector; the registry appends. */
@@ -404,6 +408,13 @@ int registry_unplace(struct registry *r, const char *service, const char *id, ui
 /* What its host name stands for; NULL: it has none, or nobody here knows yet. Valid until the next step. */
 const struct host_addresses *registry_addresses(const struct registry *r, const struct instance *i);
 const char *registry_file(const struct registry *r, const struct instance *i); /* NULL: registered by somebody */
+
+/* An instance imported from etcd has this prefix and its key in place of a file name: "etcd:/svc/web/a". */
+#define IMPORT_ORIGIN "etcd:"
+enum origin_kind { ORIGIN_FILE, ORIGIN_ETCD };
+/* Returns the file name or prefixed key that defines an instance, or NULL if the instance is unknown or has another
+ * kind of origin. The string is valid until the registry changes. */
+const char *registry_origin(const struct registry *r, const char *service, const char *id, enum origin_kind kind);
 
 /* Reading. Names in any case and with '_' or '-'. */
 struct service *registry_service(const struct registry *r, const char *name);

@@ -200,3 +200,13 @@ int registry_unplace(struct registry *r, const char *service, const char *id, ui
     e->is_place_due = true;
     return settle_now(r, e, now_ms, out);
 }
+
+const char *registry_origin(const struct registry *r, const char *service, const char *id, enum origin_kind kind)
+{
+    const struct instance *instance = registry_find(r, service, id);
+    const char *origin = instance != NULL ? registry_file(r, instance) : NULL;
+    if (origin == NULL)
+        return NULL;
+    bool is_imported = strncmp(origin, IMPORT_ORIGIN, strlen(IMPORT_ORIGIN)) == 0;
+    return is_imported == (kind == ORIGIN_ETCD) ? origin : NULL;
+}

@@ -1,27 +1,23 @@
-/* The environment of a program: a clean one, and what it is about. Of a script, the instance that is checked:
- *
- *     PATH LANG          fixed
- *     ROLLCALL_SERVICE   ROLLCALL_ID         as shown
- *     ROLLCALL_ADDRESS   IPv4 if it has one, like the other checks; also ROLLCALL_ADDRESS_V4 and _V6, those it has
- *     ROLLCALL_PORT      and ROLLCALL_PORT_HTTP=8080 for the named port `http` (upper case, '-' as '_')
- *     ROLLCALL_TAGS      a,b,c
- *     ROLLCALL_META_KEY  one per metadata pair whose key is made of letters, digits, '-' and '_'
- *
- * Of a notifier's program, the message, and the worst of its notices, which is all of it where one thing happened:
- *
- *     ROLLCALL_NOTIFIER ROLLCALL_MESSAGE ROLLCALL_SEVERITY ROLLCALL_SUMMARY ROLLCALL_TEXT
- *     ROLLCALL_EVENT    ROLLCALL_SERVICE ROLLCALL_ID       ROLLCALL_WHY     ROLLCALL_LASTED_MS
- *
- * Values come from the network: a script must quote them. */
+/* Builds the environment of a child process. Nothing is inherited from the server's environment. */
 #ifndef SYS_EXEC_ENV_H
 #define SYS_EXEC_ENV_H
 
-#include "base/err.h"
-#include "health/scheduler.h"
-#include "notify/message.h"
+#include <stdint.h>
 
-/* One block, to be freed: NULL-terminated, for execve. NULL: no memory. */
-char **program_env_of_probe(const struct probe_job *job);
-char **program_env_of_message(const struct notify_message *m);
+#include "base/buf.h"
+
+struct exec_env {
+    struct buf text; /* "A=1\0B=2\0" */
+    size_t n;        /* number of variables in `text` */
+};
+
+/* Starts an environment with fixed values for PATH and LANG. */
+void exec_env_init(struct exec_env *e);
+/* Adds a variable. `suffix` is appended to `name` in upper case, with '-' replaced by '_'. */
+void exec_env_put(struct exec_env *e, const char *name, const char *suffix, const char *value);
+void exec_env_put_number(struct exec_env *e, const char *name, const char *suffix, uint64_t number);
+/* Releases `e` and returns an array for execve, as one block that the caller frees. Returns NULL if any allocation
+ * since exec_env_init has failed. */
+char **exec_env_finish(struct exec_env *e);
 
 #endif

@@ -8,7 +8,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "base/clock.h"
+#include "base/io/clock.h"
 #include "base/list.h"
 #include "base/log.h"
 

@@ -3,7 +3,7 @@
 #include <sys/random.h>
 #include <unistd.h>
 
-#include "base/clock.h"
+#include "base/io/clock.h"
 
 uint64_t random_u64(void)
 {

@@ -183,12 +183,12 @@ static void fill_cache(const struct row *row)
 {
     static const struct forward_hooks hooks = {
         .open = on_open, .close = on_close, .send = on_send, .reply = on_reply, .draw = on_draw};
-    static const struct forward_options o = {.n_servers = 1,
-                                             .n_routes = 1,
+    static const struct forward_options o = {.table.n_servers = 1,
+                                             .table.n_routes = 1,
                                              .timeout_ms = 4000,
                                              .tries = 1,
                                              .cache_bytes = 1 << 20,
-                                             .routes = {{.domain = {.len = 1}, .servers = 1}}};
+                                             .table.routes = {{.domain = {.len = 1}, .servers = 1}}};
     static const uint8_t record[16] = {0xc0, 12, 0, DNS_A, 0, DNS_IN, 0, 0, 0xff, 0, 0, 4, 192, 0, 2, 1};
     uint8_t packet[DNS_UDP_MAX], answer[DNS_UDP_MAX];
     uint32_t waiter;

@@ -5,7 +5,7 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "base/clock.h"
+#include "base/io/clock.h"
 #include "base/must.h"
 
 #define BENCH_MOST_S 300 /* from open to close: then the program ends, whatever it waits for */

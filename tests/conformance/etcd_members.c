@@ -15,7 +15,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-#include "base/clock.h"
+#include "base/io/clock.h"
 #include "base/must.h"
 #include "base/rng.h"
 

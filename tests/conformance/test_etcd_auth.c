@@ -10,7 +10,7 @@
 #include <unistd.h>
 #include <cmocka.h>
 
-#include "base/clock.h"
+#include "base/io/clock.h"
 #include "tests/conformance/certificates.h"
 #include "tests/conformance/etcd_admin.h"
 #include "tests/conformance/etcd_bench.h"

@@ -10,7 +10,7 @@
 #include <string.h>
 #include <cmocka.h>
 
-#include "base/clock.h"
+#include "base/io/clock.h"
 #include "tests/conformance/etcd_bench.h"
 
 /* So long a member without a leader is used, as is one that is silent. */

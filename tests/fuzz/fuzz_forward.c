@@ -96,13 +96,13 @@ static bool ask(struct forward *f, const struct world *w, bool is_tcp, uint64_t 
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
-    struct forward_options o = {.n_servers = 1,
-                                .n_routes = 1,
+    struct forward_options o = {.table.n_servers = 1,
+                                .table.n_routes = 1,
                                 .timeout_ms = 4000,
                                 .tries = 2,
                                 .cache_bytes = 1 << 20,
                                 .stale_ms = 1000000000,
-                                .routes = {{.domain = {.len = 1}, .servers = 1}}};
+                                .table.routes = {{.domain = {.len = 1}, .servers = 1}}};
     static const struct dns_name example = {.len = 9, .wire = "\7example"};
     struct world w = {.random = 1};
     const struct forward_hooks hooks = {.arg = &w,
@@ -117,7 +117,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
         return 0;
     w.is_cluster = (data[0] & 16) != 0;
     if ((data[0] & 24) != 0)
-        o.routes[0] = (struct forward_route){
+        o.table.routes[0] = (struct forward_route){
             .domain = example, .as = example, .number = 1, .servers = 1, .is_cluster = w.is_cluster};
     must(forward_new(&hooks, 8, 1, &f) == 0);
     forward_configure(f, &o, 1);

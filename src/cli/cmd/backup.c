@@ -5,7 +5,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "base/clock.h"
+#include "base/io/clock.h"
 #include "cli/cmd/table.h"
 #include "cli/export/export.h"
 #include "cli/origin.h"

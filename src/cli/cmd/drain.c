@@ -2,7 +2,7 @@
 #include <stdio.h>
 #include <time.h>
 
-#include "base/clock.h"
+#include "base/io/clock.h"
 #include "cli/cmd/table.h"
 
 enum { KEY_OFF = 1, KEY_WAIT };

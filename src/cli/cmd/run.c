@@ -13,8 +13,8 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "base/clock.h"
 #include "base/duration.h"
+#include "base/io/clock.h"
 #include "cli/child.h"
 #include "cli/cmd/table.h"
 #include "cli/keepalive.h"

@@ -14,7 +14,7 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
-#include "base/clock.h"
+#include "base/io/clock.h"
 #include "cli/client.h"
 #include "dns/name.h"
 #include "dns/wire.h"

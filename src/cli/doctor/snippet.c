@@ -4,18 +4,18 @@
 
 #include <string.h>
 
-#include "http/page.h"
+#include "base/embed.h"
 
 #define DOMAIN  "service.local"
 #define ADDRESS "127.0.0.1"
 #define CONFIG  "/etc/rollcall/rollcalld.conf"
 
-extern const struct page_file snippet_files[]; /* by src/http/embed */
+extern const struct embedded_file snippet_files[]; /* by src/base/embed */
 
 bool snippet_find(const char *name, struct buf *out)
 {
     size_t len = strlen(name);
-    for (const struct page_file *f = snippet_files; f->name != NULL; f++) {
+    for (const struct embedded_file *f = snippet_files; f->name != NULL; f++) {
         if (strcspn(f->name, ".") == len && memcmp(f->name, name, len) == 0) {
             buf_append(out, f->data, f->len);
             return true;
@@ -26,7 +26,7 @@ bool snippet_find(const char *name, struct buf *out)
 
 void snippet_names(struct buf *out)
 {
-    for (const struct page_file *f = snippet_files; f->name != NULL; f++)
+    for (const struct embedded_file *f = snippet_files; f->name != NULL; f++)
         buf_printf(out, "%s%.*s", f == snippet_files ? "" : ", ", (int)strcspn(f->name, "."), f->name);
 }
 

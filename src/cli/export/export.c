@@ -7,7 +7,7 @@
 #include <signal.h>
 #include <string.h>
 
-#include "base/clock.h"
+#include "base/io/clock.h"
 #include "cli/child.h"
 #include "cli/export/catalog.h"
 #include "cli/export/output.h"

@@ -16,7 +16,7 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "base/clock.h"
+#include "base/io/clock.h"
 #include "cli/backoff.h"
 #include "cli/export/export.h"
 #include "cli/signals.h"

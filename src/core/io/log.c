@@ -6,30 +6,30 @@
 #include <string.h>
 
 #include "base/log.h"
-#include "notify/alert_event.h"
+#include "registry/registry.h"
 
-static const char *why_held(const struct effect *x, char out[NOTICE_WHY_MAX])
+static const char *why_held(const struct effect *x, char out[CHECKS_WHY_MAX])
 {
-    char health[NOTICE_WHY_MAX];
-    snprintf(out, NOTICE_WHY_MAX, "flaps, hold %u in a row; %.120s", x->u.change.instance->checks->n_holds,
-             notice_health(x, health));
+    char health[CHECKS_WHY_MAX];
+    snprintf(out, CHECKS_WHY_MAX, "flaps, hold %u in a row; %.120s", x->u.change.instance->checks->n_holds,
+             effect_health_reason(x, health));
     return out;
 }
 
 /* What made a state of another: somebody asked for it, or else health. */
-static const char *why(const struct effect *x, char out[NOTICE_WHY_MAX])
+static const char *why(const struct effect *x, char out[CHECKS_WHY_MAX])
 {
     if (x->u.change.instance->is_draining)
         return "DRAIN";
     if (x->u.change.instance->owner != NULL)
-        return notice_health(x, out);
+        return effect_health_reason(x, out);
     if (x->u.change.new_state == STATE_LOST) {
         return instance_is_kept(x->u.change.instance) ? "its lease is over; kept for protect_time"
                                                       : "its lease is over, and the store does not take that";
     }
     if (x->u.change.new_state == STATE_HELD && x->u.change.old_state != STATE_LOST)
         return why_held(x, out);
-    return x->u.change.old_state == STATE_DRAINING ? "DRAIN OFF" : notice_health(x, out);
+    return x->u.change.old_state == STATE_DRAINING ? "DRAIN OFF" : effect_health_reason(x, out);
 }
 
 static void log_policy(const struct effect *x)
@@ -68,7 +68,7 @@ void journal_change(void *arg, const struct effect *x)
         return;
     const struct description *d = x->u.change.new_desc != NULL ? x->u.change.new_desc : x->u.change.old_desc;
     const char *service = x->u.change.service->name, *kind = change_kind_name(x->u.change.kind);
-    char text[ADDRESS_TEXT_MAX], reason[NOTICE_WHY_MAX];
+    char text[ADDRESS_TEXT_MAX], reason[CHECKS_WHY_MAX];
     switch (x->u.change.kind) {
     case CHANGE_POLICY:
         log_policy(x);

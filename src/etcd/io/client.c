@@ -17,7 +17,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "base/clock.h"
+#include "base/io/clock.h"
 #include "base/log.h"
 
 #define OPEN_MS      2000

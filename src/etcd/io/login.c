@@ -12,7 +12,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "base/clock.h"
+#include "base/io/clock.h"
 
 #define LOGIN_MS 5000 /* for an answer */
 #define PAUSE_MS 1000 /* after a refusal */

@@ -14,7 +14,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "base/clock.h"
+#include "base/io/clock.h"
 #include "base/must.h"
 
 #define LOGINS_MAX 2 /* new tokens for one call */

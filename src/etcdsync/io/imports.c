@@ -22,19 +22,6 @@ static void carry_out(struct imports *m)
     effects_clear(&m->effects);
 }
 
-/* Whether a file or a key came first, it has the instance. */
-static const char *origin_of(const struct registry *r, const char *service, const char *id, bool is_key)
-{
-    const struct instance *there = registry_find(r, service, id);
-    const char *origin = there != NULL ? registry_file(r, there) : NULL;
-    return origin != NULL && (strncmp(origin, IMPORT_ORIGIN, strlen(IMPORT_ORIGIN)) == 0) == is_key ? origin : NULL;
-}
-
-const char *imports_key(const struct registry *r, const char *service, const char *id)
-{
-    return origin_of(r, service, id, true);
-}
-
 /* While another process has the registry nothing changes in this one. What is refused as if memory had run out comes
  * again soon. */
 static int on_place(void *arg, const struct import_instance *i, const char *key, struct err *e)
@@ -43,7 +30,7 @@ static int on_place(void *arg, const struct import_instance *i, const char *key,
     if (!m->has_registry)
         return ERR_NOMEM;
     char origin[sizeof(IMPORT_ORIGIN) + IMPORT_KEY_MAX];
-    const char *file = origin_of(m->parts.registry, i->service, i->desc->id, false);
+    const char *file = registry_origin(m->parts.registry, i->service, i->desc->id, ORIGIN_FILE);
     if (file != NULL) {
         return err_set(e, ERR_BADARG, "instance \"%s\" of service \"%s\" is defined by %.128s, too", i->desc->id,
                        i->service, file);

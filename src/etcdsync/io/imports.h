@@ -35,9 +35,6 @@ bool imports_is_ready(const struct imports *m); /* `ready` was called */
 const char *imports_waits(const struct imports *m);
 void imports_counts(const struct imports *m, struct import_counts *out);
 
-/* The key that an instance was placed for, as "etcd:/svc/web/a"; NULL: it was not. */
-const char *imports_key(const struct registry *r, const char *service, const char *id);
-
 /* Hooks of the core, in a cluster: the reply to a request, and each change. */
 void imports_reply(void *arg, const struct effect *reply);
 void imports_change(struct imports *m, const struct effect *change);

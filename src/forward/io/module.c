@@ -6,7 +6,7 @@
 
 #include <string.h>
 
-#include "base/clock.h"
+#include "base/io/clock.h"
 #include "base/log.h"
 #include "net/netconf.h"
 
@@ -56,15 +56,15 @@ static void add_server(struct gathering *g, const struct forward_server *server,
     size_t i = 0;
     if (is_this_server(g->sockets, server))
         return;
-    while (i < o->n_servers && memcmp(&o->servers[i], server, sizeof(*server)) != 0)
+    while (i < o->table.n_servers && memcmp(&o->table.servers[i], server, sizeof(*server)) != 0)
         i++;
     if (i == FORWARD_SERVERS_MAX) {
         log_event(LOG_LEVEL_WARN, "forward_too_many", "why", "only the first 32 upstreams are asked", NULL);
         return;
     }
     uint32_t bit = UINT32_C(1) << i;
-    if (i == o->n_servers) {
-        memcpy(&o->servers[o->n_servers++], server, sizeof(*server));
+    if (i == o->table.n_servers) {
+        memcpy(&o->table.servers[o->table.n_servers++], server, sizeof(*server));
         g->named |= bit;
     }
     g->named &= is_named ? UINT32_MAX : ~bit;
@@ -122,7 +122,7 @@ static void add_route(struct gathering *g, const struct config_forward *section,
     struct forward_options *o = g->o;
     char name[DNS_NAME_TEXT_MAX];
     bool has_host = false; /* that is still to be resolved, perhaps; if it cannot, that is told */
-    if (o->n_routes == FORWARD_ROUTES_MAX) {
+    if (o->table.n_routes == FORWARD_ROUTES_MAX) {
         log_event(LOG_LEVEL_WARN, "forward_too_many", "why", "only the first 63 sections [forward DOMAIN] hold", NULL);
         return;
     }
@@ -135,11 +135,11 @@ static void add_route(struct gathering *g, const struct config_forward *section,
         log_event(LOG_LEVEL_WARN, "forward_nobody", "domain", dns_name_text(section->domain.wire, name), "why",
                   "no upstream is left but this server itself: set [forward] upstreams", NULL);
     }
-    o->routes[o->n_routes++] = (struct forward_route){.domain = section->domain,
-                                                      .as = section->as,
-                                                      .number = number,
-                                                      .servers = g->servers,
-                                                      .is_cluster = section->is_cluster};
+    o->table.routes[o->table.n_routes++] = (struct forward_route){.domain = section->domain,
+                                                                  .as = section->as,
+                                                                  .number = number,
+                                                                  .servers = g->servers,
+                                                                  .is_cluster = section->is_cluster};
 }
 
 static bool has_only_hosts(const struct config_forward *section)
@@ -157,18 +157,18 @@ static void choose_for_names(const struct gathering *all, const struct config_fo
 {
     struct gathering g = {.forwarding = all->forwarding, .sockets = all->sockets, .o = out};
     memcpy(out, all->o, sizeof(*out));
-    bool has_root = out->n_routes > 0 && out->routes[0].domain.len == 1;
-    if (!has_root && out->n_routes == FORWARD_ROUTES_MAX)
+    bool has_root = out->table.n_routes > 0 && out->table.routes[0].domain.len == 1;
+    if (!has_root && out->table.n_routes == FORWARD_ROUTES_MAX)
         return;
     if (!has_root) {
-        memmove(&out->routes[1], &out->routes[0], out->n_routes++ * sizeof(out->routes[0]));
-        memset(&out->routes[0], 0, sizeof(out->routes[0]));
-        out->routes[0].domain.len = 1;
+        memmove(&out->table.routes[1], &out->table.routes[0], out->table.n_routes++ * sizeof(out->table.routes[0]));
+        memset(&out->table.routes[0], 0, sizeof(out->table.routes[0]));
+        out->table.routes[0].domain.len = 1;
     }
-    g.servers = out->routes[0].servers & ~all->named;
+    g.servers = out->table.routes[0].servers & ~all->named;
     if (has_only_hosts(root))
         add_file(&g, SYSTEM_FILE);
-    out->routes[0].servers = g.servers;
+    out->table.routes[0].servers = g.servers;
 }
 
 /* ── who may ask ── */
@@ -229,7 +229,7 @@ void forwarding_options(const struct forwarding *f, const struct config *c, cons
     out->forward.has_random_case = c->forward.has_random_case;
     out->forward.cache_bytes = c->forward.cache;
     out->forward.stale_ms = c->forward.serve_stale_ms;
-    out->outside.is_forwarding = out->forward.n_routes > 0;
+    out->outside.is_forwarding = out->forward.table.n_routes > 0;
     forwarding_clients(&c->forward.allow, &out->outside.allow);
 }
 

@@ -19,13 +19,13 @@
 #include <sys/random.h>
 #include <unistd.h>
 
-#include "base/clock.h"
 #include "base/hash.h"
+#include "base/io/clock.h"
 #include "base/must.h"
 #include "dns/wire.h"
 #include "forward/wire.h"
-#include "nameserver/deferred.h"
 #include "net/acl.h"
+#include "net/sockopt.h"
 
 #define RANDOM_WORDS 512
 #define RECEIVE_TURN 32 /* datagrams of one path before others have their turn */
@@ -51,7 +51,7 @@ struct waiter {
     int fd;
     uint8_t control_len, peer_len;
     struct sockaddr_in6 peer; /* or sockaddr_in */
-    _Alignas(struct cmsghdr) uint8_t control[PARKED_CONTROL_MAX];
+    _Alignas(struct cmsghdr) uint8_t control[PKTINFO_CONTROL_MAX];
 };
 
 struct forwarder {

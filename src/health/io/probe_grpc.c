@@ -13,8 +13,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "base/clock.h"
 #include "base/duration.h"
+#include "base/io/clock.h"
 #include "base/list.h"
 #include "health/io/lookups.h"
 #include "net/grpc.h"

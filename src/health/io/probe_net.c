@@ -20,9 +20,9 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "base/clock.h"
 #include "base/duration.h"
 #include "base/hash.h"
+#include "base/io/clock.h"
 #include "base/list.h"
 #include "health/io/lookups.h"
 #include "net/curl_loop.h"

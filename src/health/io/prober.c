@@ -13,7 +13,7 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "base/clock.h"
+#include "base/io/clock.h"
 #include "base/list.h"
 #include "base/log.h"
 #include "health/io/lookups.h"

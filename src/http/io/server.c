@@ -16,7 +16,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "base/clock.h"
+#include "base/io/clock.h"
 #include "http/cache.h"
 #include "http/consul/ids.h"
 #include "http/io/server_private.h"

@@ -22,7 +22,7 @@
 #include <time.h>
 #include <unistd.h>
 
-#include "base/clock.h"
+#include "base/io/clock.h"
 #include "base/must.h"
 #include "notify/io/private.h"
 #include "notify/text.h"
@@ -103,10 +103,38 @@ static void on_end(void *arg, uint64_t number, const struct program_result *end)
                      "%s", program_describe(end, text, sizeof(text)));
 }
 
+char **notifier_env(const struct notify_message *m)
+{
+    struct exec_env e;
+    char id[NOTIFY_ID_LEN + 1], summary[NOTIFY_SUMMARY_MAX];
+    struct buf text;
+    buf_init(&text, 0);
+    notify_text(m, NOTIFY_LISTED, &text);
+    exec_env_init(&e);
+    exec_env_put(&e, "ROLLCALL_NOTIFIER", "", m->notifier);
+    exec_env_put(&e, "ROLLCALL_MESSAGE", "", notify_message_id(m, id));
+    exec_env_put(&e, "ROLLCALL_SEVERITY", "", notice_severity_name(m->severity));
+    exec_env_put(&e, "ROLLCALL_SUMMARY", "", notify_summary(m, summary));
+    exec_env_put(&e, "ROLLCALL_TEXT", "", buf_cstr(&text));
+    e.text.failed |= text.failed;
+    buf_fini(&text);
+    if (m->n_notices > 0) {
+        const struct notice *n = &m->notices[0];
+        uint64_t lasted_ms;
+        exec_env_put(&e, "ROLLCALL_EVENT", "", notice_kind_name(n->kind));
+        exec_env_put(&e, "ROLLCALL_SERVICE", "", n->service != NULL ? n->service : "");
+        exec_env_put(&e, "ROLLCALL_ID", "", n->subject != NULL ? n->subject : "");
+        exec_env_put(&e, "ROLLCALL_WHY", "", n->why);
+        if (notice_lasted(n, &lasted_ms))
+            exec_env_put_number(&e, "ROLLCALL_LASTED_MS", "", lasted_ms);
+    }
+    return exec_env_finish(&e);
+}
+
 static void run_program(struct delivery *d, const struct notify_message *m)
 {
     struct err e;
-    char **env = program_env_of_message(m);
+    char **env = notifier_env(m);
     const struct program_job job = {.arg = d,
                                     .program = &d->owner->program,
                                     .env = env,

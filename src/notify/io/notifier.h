@@ -50,5 +50,8 @@ bool notifier_is_testing(const struct notifier *n); /* a sample is on its way */
 
 /* Does it start programs? The sandbox has to know before. */
 bool notifier_runs_programs(const struct config_notify *c);
+/* Returns the environment for a notifier's program, which describes the message and its most severe event. The caller
+ * frees the block. Returns NULL if memory runs out. */
+char **notifier_env(const struct notify_message *m);
 
 #endif

@@ -26,7 +26,7 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
-#include "base/clock.h"
+#include "base/io/clock.h"
 #include "base/log.h"
 #include "base/must.h"
 #include "net/sockopt.h"

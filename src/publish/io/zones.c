@@ -1,6 +1,7 @@
 /* Zone files are read whole before anything is changed, so that a reload with a broken file changes nothing. */
 #include "config.h" /* _GNU_SOURCE */
 
+#include "dns/io/zone_file.h"
 #include "publish/io/zones.h"
 
 #include <stdlib.h>

@@ -17,7 +17,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "base/clock.h"
+#include "base/io/clock.h"
 #include "base/log.h"
 
 #define TIMEOUT_MS  2000 /* of the first try; c-ares doubles it */
@@ -34,7 +34,7 @@ struct channel {
 struct resolver {
     struct ev_loop *loop;
     struct hosts *hosts;
-    struct forward_options o;
+    struct forward_table table;
     struct channel channels[FORWARD_ROUTES_MAX]; /* by route */
     struct list sockets, lookups, over;
     ev_prepare prepare;
@@ -112,12 +112,12 @@ static void set_socket(void *arg, ares_socket_t fd, int is_read, int is_written)
 /* ── channels ── */
 
 /* A link-local server needs its interface, which c-ares cannot be told here: it is left out. */
-static int set_servers(const struct forward_options *o, uint32_t servers, ares_channel ares)
+static int set_servers(const struct forward_table *table, uint32_t servers, ares_channel ares)
 {
     struct ares_addr_port_node nodes[FORWARD_SERVERS_MAX], *first = NULL, **end = &first;
     memset(nodes, 0, sizeof(nodes));
-    for (size_t i = 0; i < o->n_servers; i++) {
-        const struct forward_server *s = &o->servers[i];
+    for (size_t i = 0; i < table->n_servers; i++) {
+        const struct forward_server *s = &table->servers[i];
         if ((servers >> i & 1) == 0 || s->scope != 0)
             continue;
         nodes[i].family = s->is_v6 ? AF_INET6 : AF_INET;
@@ -145,7 +145,7 @@ static int open_channel(struct channel *c, uint32_t servers)
         c->ares = NULL;
         return status;
     }
-    status = set_servers(&c->owner->o, servers, c->ares);
+    status = set_servers(&c->owner->table, servers, c->ares);
     if (status != ARES_SUCCESS) {
         ares_destroy(c->ares);
         c->ares = NULL;
@@ -160,10 +160,10 @@ static int channel_get(struct resolver *r, const char *name, ares_channel *out)
     if (dns_name_parse(name, &wire, NULL) != 0)
         return ARES_EBADNAME;
     dns_name_fold_exact(&wire);
-    const struct forward_route *route = forward_route_find(&r->o, wire.wire, wire.len);
+    const struct forward_route *route = forward_route_find(&r->table, wire.wire, wire.len);
     if (route == NULL)
         return ARES_ESERVFAIL;
-    struct channel *c = &r->channels[route - r->o.routes];
+    struct channel *c = &r->channels[route - r->table.routes];
     int status = c->ares == NULL ? open_channel(c, route->servers) : ARES_SUCCESS;
     *out = c->ares;
     return status;
@@ -338,7 +338,7 @@ static void on_io(struct ev_loop *loop, ev_io *io, int events)
 static void on_timer(struct ev_loop *loop, ev_timer *timer, int events)
 {
     struct resolver *r = timer->data;
-    for (size_t i = 0; i < r->o.n_routes; i++)
+    for (size_t i = 0; i < r->table.n_routes; i++)
         if (r->channels[i].ares != NULL)
             ares_process_fd(r->channels[i].ares, ARES_SOCKET_BAD, ARES_SOCKET_BAD);
     give(r);
@@ -351,7 +351,7 @@ static double sleep_s(const struct resolver *r)
                : next_ms == UINT64_MAX                       ? SLEEP_MAX_S
                                                              : (double)(next_ms - now_ms) / 1e3;
     struct timeval t;
-    for (size_t i = 0; !list_is_empty(&r->lookups) && i < r->o.n_routes; i++) {
+    for (size_t i = 0; !list_is_empty(&r->lookups) && i < r->table.n_routes; i++) {
         if (r->channels[i].ares == NULL || ares_timeout(r->channels[i].ares, NULL, &t) == NULL)
             continue;
         double ares_s = (double)t.tv_sec + (double)t.tv_usec / 1e6;
@@ -409,13 +409,10 @@ void resolver_free(struct resolver *r)
     free(r);
 }
 
-void resolver_configure(struct resolver *r, const struct forward_options *o)
+void resolver_configure(struct resolver *r, const struct forward_table *table)
 {
-    bool is_same = r->o.n_servers == o->n_servers && r->o.n_routes == o->n_routes &&
-                   memcmp(r->o.servers, o->servers, sizeof(o->servers)) == 0 &&
-                   memcmp(r->o.routes, o->routes, sizeof(o->routes)) == 0;
-    if (is_same)
+    if (memcmp(&r->table, table, sizeof(*table)) == 0)
         return;
     close_channels(r); /* what they leave undone is given back from the loop */
-    r->o = *o;
+    r->table = *table;
 }

@@ -7,7 +7,7 @@
 
 #include <ev.h>
 
-#include "forward/forward.h"
+#include "dns/upstream.h"
 #include "resolver/cache.h"
 
 struct resolver;
@@ -16,7 +16,7 @@ struct resolver;
 int resolver_new(struct ev_loop *loop, struct hosts *hosts, struct resolver **out) MUST_CHECK;
 /* Lookups on their way are given up; nobody is told. NULL is allowed. */
 void resolver_free(struct resolver *r);
-/* Whom to ask: `servers` and `routes`, the rest does not matter. What is on its way is asked anew if it matters. */
-void resolver_configure(struct resolver *r, const struct forward_options *o);
+/* Copies the table of upstreams. If it has changed, pending lookups are restarted. */
+void resolver_configure(struct resolver *r, const struct forward_table *table);
 
 #endif

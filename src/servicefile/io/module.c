@@ -13,7 +13,6 @@
 
 #include "base/hash.h"
 #include "base/log.h"
-#include "etcdsync/io/imports.h"
 #include "servicefile/io/watch.h"
 
 struct services {
@@ -183,7 +182,7 @@ static int read_folder(struct reading *r)
 static int on_place(void *arg, const struct service_file_item *item, const char *file, struct err *e)
 {
     struct services *v = arg;
-    const char *key = imports_key(v->parts.registry, item->service, item->desc->id);
+    const char *key = registry_origin(v->parts.registry, item->service, item->desc->id, ORIGIN_ETCD);
     if (key != NULL) {
         return err_set(e, ERR_BADARG, "instance \"%s\" of service \"%s\" is defined by %.128s, too", item->desc->id,
                        item->service, key);

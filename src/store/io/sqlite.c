@@ -31,7 +31,7 @@
 #include <time.h>
 
 #include "base/buf.h"
-#include "base/clock.h"
+#include "base/io/clock.h"
 #include "base/log.h"
 #include "registry/description.h"
 #include "registry/description_text.h"

@@ -20,7 +20,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "base/clock.h"
+#include "base/io/clock.h"
 #include "registry/registry.h"
 #include "store/io/sqlite_rows.h"
 #include "store/io/sqlite_schema.h"

@@ -8,7 +8,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "base/clock.h"
+#include "base/io/clock.h"
 #include "registry/description_text.h"
 #include "registry/registry.h"
 #include "store/io/sqlite_schema.h"

@@ -9,3 +9,4 @@ unit_tests += \
 
 tests_unit_base_test_rcu_SOURCES = tests/unit/base/test_rcu.c $(heap) $(scene)
 tests_unit_base_test_rcu_LDFLAGS = $(WRAP_HEAP)
+tests_unit_base_test_text_LDADD = libbase_io.a $(LDADD)

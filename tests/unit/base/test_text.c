@@ -8,12 +8,13 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
+#include <time.h>
 #include <unistd.h>
 #include <cmocka.h>
 
-#include "base/clock.h"
 #include "base/duration.h"
 #include "base/err.h"
+#include "base/io/clock.h"
 #include "base/log.h"
 
 static void test_duration_reads(void **state)
@@ -122,6 +123,22 @@ static void test_lease_clock(void **state)
     assert_int_equal(lease_clock_advance(&c, 3605400), 6400);
     assert_int_equal(lease_clock_advance(&c, 3605000), 6400); /* never back */
     assert_int_equal(lease_clock_advance(&c, 3605410), 6410);
+}
+
+/* The range includes the years 2000, 2100 and 2400, which cover every leap year rule. */
+static void test_dates_match_the_c_library(void **state)
+{
+    const uint64_t end_s = sizeof(time_t) > 4 ? UINT64_C(14000000000) : INT32_MAX;
+    for (uint64_t s = 0; s < end_s; s += s < 100000000 ? 86399 : 9999991) {
+        char got[CLOCK_TEXT_MAX], want[CLOCK_TEXT_MAX];
+        const struct tm *utc = gmtime(&(time_t){(time_t)s});
+        strftime(want, sizeof(want), "%b %d %H:%M:%S", utc);
+        assert_string_equal(clock_format(s * 1000000, CLOCK_SHORT, got), want);
+        strftime(want, sizeof(want), "%Y-%m-%dT%H:%M:%SZ", utc);
+        assert_string_equal(clock_format(s * 1000000 + 999999, CLOCK_ISO, got), want);
+        strftime(want, sizeof(want), "%a, %d %b %Y %H:%M:%S +0000", utc);
+        assert_string_equal(clock_format(s * 1000000, CLOCK_MAIL, got), want);
+    }
 }
 
 static void test_clocks_run(void **state)
@@ -273,6 +290,7 @@ int main(void)
         cmocka_unit_test(test_duration_for_people),
         cmocka_unit_test(test_err),
         cmocka_unit_test(test_lease_clock),
+        cmocka_unit_test(test_dates_match_the_c_library),
         cmocka_unit_test(test_clocks_run),
         cmocka_unit_test(test_log_line),
         cmocka_unit_test(test_log_quotes),

@@ -13,7 +13,7 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
-#include "base/clock.h"
+#include "base/io/clock.h"
 #include "cluster/io/peers.h"
 
 #define OURS       "0123456789abcdef0123456789abcdef"

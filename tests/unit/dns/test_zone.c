@@ -11,6 +11,7 @@
 #include <time.h>
 #include <cmocka.h>
 
+#include "dns/io/zone_file.h"
 #include "dns/proto.h"
 
 static struct dns_name name_of(const char *text)

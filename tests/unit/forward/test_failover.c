@@ -35,14 +35,15 @@ static void begin(void)
 {
     upstreams_init(&u, 3, 64);
     u.o.cache_bytes = 1 << 20;
-    u.o.n_routes = 3;
-    u.o.routes[0].servers = 4;
+    u.o.table.n_routes = 3;
+    u.o.table.routes[0].servers = 4;
     for (size_t i = 1; i < 3; i++)
-        u.o.routes[i] = (struct forward_route){.domain = name_of(i == 1 ? "dc2.service.local" : "dc3.service.local"),
-                                               .as = name_of("service.local"),
-                                               .number = (uint32_t)i + 1,
-                                               .servers = UINT32_C(1) << (i - 1),
-                                               .is_cluster = 1};
+        u.o.table.routes[i] =
+            (struct forward_route){.domain = name_of(i == 1 ? "dc2.service.local" : "dc3.service.local"),
+                                   .as = name_of("service.local"),
+                                   .number = (uint32_t)i + 1,
+                                   .servers = UINT32_C(1) << (i - 1),
+                                   .is_cluster = 1};
     forward_configure(u.forward, &u.o, u.now_ms);
     u.elsewhere = &elsewhere;
     u.own_rcode = DNS_NXDOMAIN;
@@ -371,11 +372,11 @@ static void who_comes_at_the_wrong_moment_asks_again_by_tcp(void **state)
     u.servers[0].ttl_s = 60;
     ask("web.service.local");
     upstreams_run(&u, 5);
-    struct forward_route dc2 = u.o.routes[1]; /* a reload gives the clusters other numbers */
-    u.o.routes[1] = u.o.routes[2];
-    u.o.routes[2] = dc2;
-    u.o.routes[1].number = 2;
-    u.o.routes[2].number = 3;
+    struct forward_route dc2 = u.o.table.routes[1]; /* a reload gives the clusters other numbers */
+    u.o.table.routes[1] = u.o.table.routes[2];
+    u.o.table.routes[2] = dc2;
+    u.o.table.routes[1].number = 2;
+    u.o.table.routes[2].number = 3;
     u.o.cache_bytes = 0;
     forward_configure(u.forward, &u.o, u.now_ms);
     upstreams_run(&u, 100);

@@ -492,14 +492,14 @@ static void domains_go_their_own_ways(void **state)
 {
     upstreams_init(&u, 2, 64);
     struct forward_options o = u.o;
-    o.n_routes = 4;
-    o.routes[0].servers = 1;
-    o.routes[1] = (struct forward_route){.servers = 2};
-    o.routes[2] = (struct forward_route){.servers = 0};
-    o.routes[3] = (struct forward_route){.servers = 2};
-    assert_int_equal(dns_name_parse("corp.example", &o.routes[1].domain, NULL), 0);
-    assert_int_equal(dns_name_parse("secret.corp.example", &o.routes[2].domain, NULL), 0);
-    assert_int_equal(dns_name_parse("10.in-addr.arpa", &o.routes[3].domain, NULL), 0);
+    o.table.n_routes = 4;
+    o.table.routes[0].servers = 1;
+    o.table.routes[1] = (struct forward_route){.servers = 2};
+    o.table.routes[2] = (struct forward_route){.servers = 0};
+    o.table.routes[3] = (struct forward_route){.servers = 2};
+    assert_int_equal(dns_name_parse("corp.example", &o.table.routes[1].domain, NULL), 0);
+    assert_int_equal(dns_name_parse("secret.corp.example", &o.table.routes[2].domain, NULL), 0);
+    assert_int_equal(dns_name_parse("10.in-addr.arpa", &o.table.routes[3].domain, NULL), 0);
     forward_configure(u.forward, &o, u.now_ms);
     upstreams_ask(&u, "www.example", 1);
     upstreams_ask(&u, "www.Corp.example", 1);
@@ -517,17 +517,17 @@ static void other_options_ask_anew_what_is_on_its_way(void **state)
 {
     upstreams_init(&u, 2, 64);
     struct forward_options o = u.o;
-    o.routes[0].servers = 1;
+    o.table.routes[0].servers = 1;
     u.servers[0].is_silent = true;
     forward_configure(u.forward, &o, u.now_ms);
     upstreams_ask(&u, "www", 1);
     upstreams_run(&u, 100);
-    o.routes[0].servers = 2;
+    o.table.routes[0].servers = 2;
     forward_configure(u.forward, &o, u.now_ms);
     upstreams_run(&u, 100);
     upstreams_expect(&u, "0 a\n100 b\n120 www NOERROR\n");
     upstreams_ask(&u, "ftp", 1);
-    o.n_routes = 0;
+    o.table.n_routes = 0;
     forward_configure(u.forward, &o, u.now_ms);
     upstreams_run(&u, 100);
     upstreams_expect(&u, "200 b\n201 ftp SERVFAIL\n");

@@ -56,7 +56,7 @@ static void who_asks_us_in_turn_is_not_asked_any_more(void **state)
     upstreams_ask(&u, "two", 1);
     run_in_circles(100);
     upstreams_expect(&u, "4100 b\n4120 two NOERROR\n");
-    u.o.routes[0].servers = 1; /* nobody else; and it is forgotten */
+    u.o.table.routes[0].servers = 1; /* nobody else; and it is forgotten */
     forward_configure(u.forward, &u.o, u.now_ms);
     upstreams_ask(&u, "three", 1);
     run_in_circles(4100);
@@ -71,7 +71,7 @@ static void who_asks_us_in_turn_is_not_asked_any_more(void **state)
 static void who_was_of_help_is_asked_if_nobody_else_is_left(void **state)
 {
     begin();
-    u.o.routes[0].servers = 1;
+    u.o.table.routes[0].servers = 1;
     forward_configure(u.forward, &u.o, u.now_ms);
     u.servers[0] = (struct upstream){.delay_ms = 1, .ttl_s = 60};
     upstreams_ask(&u, "one", 1);
@@ -89,7 +89,7 @@ static void who_was_of_help_is_asked_if_nobody_else_is_left(void **state)
 static void who_does_not_any_more_is_asked_again(void **state)
 {
     begin();
-    u.o.routes[0].servers = 1;
+    u.o.table.routes[0].servers = 1;
     forward_configure(u.forward, &u.o, u.now_ms);
     upstreams_ask(&u, "one", 1);
     run_in_circles(35000);
@@ -105,8 +105,8 @@ static void who_does_not_any_more_is_asked_again(void **state)
 static void who_has_a_domain_is_not_suspected(void **state)
 {
     begin();
-    u.o.routes[0].servers = 1;
-    assert_int_equal(dns_name_parse("example", &u.o.routes[0].domain, NULL), 0);
+    u.o.table.routes[0].servers = 1;
+    assert_int_equal(dns_name_parse("example", &u.o.table.routes[0].domain, NULL), 0);
     forward_configure(u.forward, &u.o, u.now_ms);
     upstreams_ask(&u, "www.example", 1);
     run_in_circles(4100);

@@ -102,10 +102,10 @@ void upstreams_init(struct upstreams *u, size_t n, uint32_t outstanding)
     buf_init(&u->log, 0);
     for (size_t i = 0; i < UPSTREAMS; i++)
         u->servers[i].delay_ms = 20;
-    u->o = (struct forward_options){.n_servers = n, .n_routes = 1, .timeout_ms = 4000, .tries = 4};
+    u->o = (struct forward_options){.table.n_servers = n, .table.n_routes = 1, .timeout_ms = 4000, .tries = 4};
     for (size_t i = 0; i < n; i++)
-        u->o.servers[i] = (struct forward_server){.address = {192, 0, 2, (uint8_t)(i + 1)}, .port = 53};
-    u->o.routes[0] = (struct forward_route){.domain = {.len = 1}, .servers = (UINT32_C(1) << n) - 1};
+        u->o.table.servers[i] = (struct forward_server){.address = {192, 0, 2, (uint8_t)(i + 1)}, .port = 53};
+    u->o.table.routes[0] = (struct forward_route){.domain = {.len = 1}, .servers = (UINT32_C(1) << n) - 1};
     const struct forward_hooks hooks = {.arg = u,
                                         .open = on_open,
                                         .close = on_close,

@@ -9,6 +9,7 @@
 #include <arpa/inet.h>
 #include <cmocka.h>
 
+#include "forward/io/acl.h"
 #include "net/acl.h"
 #include "net/netconf.h"
 

@@ -16,7 +16,6 @@
 #include <cmocka.h>
 
 #include "notify/io/notifier.h"
-#include "sys/exec_env.h"
 #include "tests/lib/c/heap.h"
 
 static struct ev_loop *loop;
@@ -205,7 +204,7 @@ static void a_program_learns_what_has_happened(void **state)
     const struct notice back = {
         .kind = NOTICE_PASSING, .service = "web", .subject = "a", .why = "", .since_us = 1000, .wall_us = 7001000};
     const struct notify_message m = {.notifier = "ops", .sender = "here", .notices = &back, .n_notices = 1};
-    char **env = program_env_of_message(&m);
+    char **env = notifier_env(&m);
     assert_non_null(env);
     has(env, "ROLLCALL_EVENT=passing");
     has(env, "ROLLCALL_SERVICE=web");

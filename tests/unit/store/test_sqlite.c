@@ -14,7 +14,7 @@
 #include <cmocka.h>
 #include <sqlite3.h>
 
-#include "base/clock.h"
+#include "base/io/clock.h"
 #include "registry/description.h"
 #include "registry/registry.h"
 #include "store/io/sqlite.h"

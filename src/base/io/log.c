@@ -87,12 +87,6 @@ enum log_level log_get_level(void)
     return atomic_load_explicit(&log_level, memory_order_relaxed);
 }
 
-const char *log_num(char out[24], long long n)
-{
-    snprintf(out, 24, "%lld", n);
-    return out;
-}
-
 static void line_put(struct line *l, const char *s, size_t len)
 {
     if (l->cut || len > LOG_LINE_ROOM - l->len) {

@@ -1,0 +1,10 @@
+/* Reads the system clocks, from any thread. Pure code receives the time as an argument instead. */
+#ifndef BASE_IO_CLOCK_H
+#define BASE_IO_CLOCK_H
+
+#include "base/clock.h"
+
+uint64_t clock_mono_ms(void); /* CLOCK_BOOTTIME, which includes time spent suspended */
+uint64_t clock_wall_us(void); /* since 1970; for display and initial revisions */
+
+#endif

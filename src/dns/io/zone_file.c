@@ -1,0 +1,43 @@
+#include "dns/io/zone_file.h"
+
+#include <errno.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "base/buf.h"
+
+#define ZONE_FILE_MAX (64u << 20)
+
+static int read_file(const char *path, struct buf *text, struct err *e)
+{
+    FILE *f = fopen(path, "re");
+    if (f == NULL)
+        return err_set(e, ERR_IO, "cannot open the zone file %.160s: %s", path, strerror(errno));
+    int rc = 0;
+    size_t n = 1;
+    while (rc == 0 && n > 0) {
+        char chunk[4096];
+        errno = 0;
+        n = fread(chunk, 1, sizeof(chunk), f);
+        buf_append(text, chunk, n);
+        if (ferror(f))
+            rc = err_set(e, ERR_IO, "%.160s: %s", path, strerror(errno));
+        else if (text->failed && text->len + n > ZONE_FILE_MAX)
+            rc = err_set(e, ERR_LIMIT, "%.160s: a zone file has at most 64 MiB", path);
+        else if (text->failed)
+            rc = err_set(e, ERR_NOMEM, "%.160s: %s", path, err_meaning(ERR_NOMEM));
+    }
+    fclose(f);
+    return rc;
+}
+
+int zone_load(const char *path, const struct dns_name *apex, uint32_t default_ttl, struct zone **out, struct err *e)
+{
+    struct buf text;
+    buf_init(&text, ZONE_FILE_MAX);
+    int rc = read_file(path, &text, e);
+    if (rc == 0)
+        rc = zone_parse(buf_cstr(&text), text.len, path, apex, default_ttl, out, e);
+    buf_fini(&text);
+    return rc;
+}

@@ -1,0 +1,11 @@
+/* Loads a zone from a file. */
+#ifndef DNS_IO_ZONE_FILE_H
+#define DNS_IO_ZONE_FILE_H
+
+#include "dns/zone.h"
+
+/* Reads `path` and passes it to zone_parse. Also returns ERR_IO, or ERR_LIMIT if the file exceeds 64 MiB. */
+int zone_load(const char *path, const struct dns_name *apex, uint32_t default_ttl, struct zone **out,
+              struct err *e) MUST_CHECK;
+
+#endif

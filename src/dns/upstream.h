@@ -1,0 +1,54 @@
+/* Upstream servers and the domains that are routed to them. The forwarder and the host name resolver share these
+ * types. Tables are compared with memcmp, so unused bytes must be zero. */
+#ifndef DNS_UPSTREAM_H
+#define DNS_UPSTREAM_H
+
+#include <stdbool.h>
+#include <stdint.h>
+#include <string.h>
+
+#include "dns/name.h"
+
+#define FORWARD_SERVERS_MAX 32 /* the width of forward_route.servers */
+#define FORWARD_ROUTES_MAX  64
+
+struct forward_server {
+    bool is_v6;
+    uint8_t address[16]; /* IPv4 uses the first 4 bytes */
+    uint16_t port;
+    uint32_t scope; /* interface index of a link-local address, or 0 */
+};
+
+struct forward_route {
+    struct dns_name domain; /* folded by dns_name_fold_exact; the root is the default route */
+    struct dns_name as;     /* the domain's name at the upstreams, also folded; empty if it is the same */
+    uint32_t number;        /* identifies the route in service_policy.failover */
+    uint32_t servers;       /* bit i selects forward_table.servers[i]; if 0, queries are refused */
+    /* 1 if another cluster serves this subdomain. Queries to it have RD clear and time out after one second. */
+    uint32_t is_cluster;
+};
+
+struct forward_table {
+    struct forward_server servers[FORWARD_SERVERS_MAX];
+    size_t n_servers;
+    struct forward_route routes[FORWARD_ROUTES_MAX];
+    size_t n_routes;
+};
+
+/* Returns the route with the longest domain that contains the name, or NULL. `exact` is a valid name in wire format,
+ * folded by dns_name_fold_exact. This function is inline because it is on the query path. */
+static inline const struct forward_route *forward_route_find(const struct forward_table *t, const uint8_t *exact,
+                                                             size_t len)
+{
+    for (size_t at = 0;; at += (size_t)exact[at] + 1) {
+        for (size_t i = 0; i < t->n_routes; i++) {
+            const struct dns_name *d = &t->routes[i].domain;
+            if (d->len == len - at && memcmp(d->wire, exact + at, d->len) == 0)
+                return &t->routes[i];
+        }
+        if (exact[at] == 0)
+            return NULL;
+    }
+}
+
+#endif
