@@ -6,3 +6,13 @@ tree_tests = \
 	tests/layers_can_fail
 TESTS += $(tree_tests)
 dist_check_SCRIPTS += $(tree_tests)
+
+# Python modules and the files of the system tests are distributed by pattern, so a new one cannot be left out.
+# Naming their directories in EXTRA_DIST would also distribute logs and objects.
+.PHONY: dist-tests
+dist-hook: dist-tests
+dist-tests:
+	(cd $(srcdir) && find tests -name __pycache__ -prune -o -type f ! -name '.*' ! -name '*~' \
+		\( -name '*.py' -o -path 'tests/system/*/*' \) -print) | while read -r file; do \
+		$(MKDIR_P) "$(distdir)/$${file%/*}" && cp -fp "$(srcdir)/$$file" "$(distdir)/$$file" || exit 1; \
+	done

@@ -32,24 +32,9 @@ dist_check_SCRIPTS += tests/bench/smoke
 TESTS += tests/bench/smoke
 EXTRA_DIST += \
 	tests/bench/RESULTS.md \
-	tests/bench/answers.py \
-	tests/bench/answers_report.py \
-	tests/bench/checks.py \
-	tests/bench/cluster.py \
-	tests/bench/dns_question.py \
-	tests/bench/exchange.py \
-	tests/bench/forward.py \
 	tests/bench/instructions \
 	tests/bench/instructions.budget \
-	tests/bench/machine.py \
-	tests/bench/names.py \
-	tests/bench/renewals.py \
-	tests/bench/report.py \
-	tests/bench/run \
-	tests/bench/scale.py \
-	tests/bench/servers.py \
-	tests/bench/store.py \
-	tests/bench/web.py
+	tests/bench/run
 
 bench_run = $(srcdir)/tests/bench/run --build $(abs_builddir) --results $(srcdir)/tests/bench/RESULTS.md
 

@@ -8,7 +8,8 @@ import subprocess
 import sys
 import time
 
-sys.path.append(os.path.join(os.path.dirname(os.path.realpath(__file__)), "../lib"))  # behind: both have a cluster.py
+# The library comes last in the path because both directories have a cluster.py.
+sys.path.append(os.path.join(os.path.dirname(os.path.realpath(__file__)), "../lib/python"))
 import tools  # noqa: E402
 
 SERVER_CORE, LOAD_CORE = 0, 1

@@ -71,7 +71,7 @@ static int hold(uint16_t port)
     return -1;
 }
 
-/* A member comes back on its ports, which nobody may have taken meanwhile: as tests/lib/ports.py says. */
+/* A member comes back on its ports, which nobody may have taken meanwhile: as tests/lib/python/ports.py says. */
 static void free_address(struct etcd_members *m, struct rng *rng, char out[32])
 {
     for (;;) {

@@ -15,9 +15,10 @@ import time
 import memory
 import report
 import store_load
+from http_target import HttpTarget
+from listing import listed
 from resp_client import Error, RespClient
 from store_kills import Kills
-from targets import HttpTarget, listed
 from waiting import wait_until
 
 WRITES_PER_S = 500

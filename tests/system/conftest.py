@@ -7,8 +7,12 @@
         s.call("REGISTER", "web", "10.0.0.1", 80)
         assert s.ask("web.service.local", "A") == ["10.0.0.1"]
 
-What a Server can do stands in tests/lib/rollcall_server.py. The programs come from the environment: ROLLCALLD and ROLLCALL,
+What a Server can do stands in tests/lib/python/rollcall_server.py. The programs come from the environment: ROLLCALLD and ROLLCALL,
 set by tests/system/run, which `make check` starts.
+
+The directories mirror src; clients/ tests third-party programs against the whole server. A test module can import
+from its own directory, tests/lib/python and tests/lib/fakes, but never from another test module. Python identifies
+these modules by file name, so file names must be unique across the directories.
 """
 
 import os
@@ -19,12 +23,14 @@ import tempfile
 
 import pytest
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
+for directory in ("../lib/python", "../lib/fakes"):
+    sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), directory))
+pytest.register_assert_rewrite("http_client", "store_kills", "upgrade")
 
 import cluster as real_cluster  # noqa: E402
 import rollcall_server  # noqa: E402
 
-TEST_SECONDS = 400  # a hung one; what is only slow has its limits in tests/lib/waiting.py
+TEST_SECONDS = 400  # a hung one; what is only slow has its limits in tests/lib/python/waiting.py
 
 
 own_errors = []
@@ -140,7 +146,7 @@ def module_server(request):
 
 @pytest.fixture
 def cluster(request):
-    """Makes clusters of real nodes on a real etcd; see tests/lib/cluster.py."""
+    """Makes clusters of real nodes on a real etcd; see tests/lib/python/cluster.py."""
     clusters = []
 
     def make(*args, **kw):

@@ -1,5 +1,5 @@
 /* grpc probes where a real server of gRPC is no help: silence, other protocols, and what is wrong on this side. The
- * rest: tests/system/test_health_grpc.py. */
+ * rest: tests/system/health/test_grpc_checks.py. */
 #include <arpa/inet.h>
 #include <setjmp.h>
 #include <stdarg.h>

@@ -1,0 +1,347 @@
+/* A disk that fails when a test says so: preloaded into a server (LD_PRELOAD), it stands between the store and the
+ * system calls that write its files. tests/lib/fakes/fault_disk.py starts, steers and counts it.
+ *
+ *     FAULT_DISK           the file; what follows it by "-" (FILE-wal) is part of it, FILE-shm is not: that is memory
+ *     FAULT_DISK_CONTROL   a file of one struct control, mapped by both sides, so that faults come and go while it runs
+ *     FAULT_DISK_SYNCED    "1": whatever was synced is copied to FILE.synced, FILE-wal.synced. After a kill the
+ *                          difference to the files is what a power failure could have taken away
+ *
+ * A sync that fails loses what it should have written, as on Linux: the next one succeeds and does not bring it back.
+ * System calls are made directly, so that no order of libraries, and no sanitizer's own interception, matters. */
+#include "config.h" /* _GNU_SOURCE */
+
+#include <errno.h>
+#include <fcntl.h>
+#include <pthread.h>
+#include <stdarg.h>
+#include <stdatomic.h>
+#include <stdbool.h>
+#include <stdint.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/mman.h>
+#include <sys/stat.h>
+#include <sys/syscall.h>
+#include <time.h>
+#include <unistd.h>
+
+#define FD_MAX      4096
+#define FILES_MAX   8
+#define EXTENTS_MAX 4096
+#define PATH_SIZE   4096
+#define MILLION     1000000
+#define NAP_US      1000 /* of a delay: one that is healed meanwhile is over */
+
+enum op { OP_OPEN, OP_WRITE, OP_SYNC, OP_TRUNCATE, OP_END };
+
+struct rule {
+    _Atomic uint32_t per_million; /* of the calls fail */
+    _Atomic uint32_t error;       /* with this errno; 0: a write takes half of its bytes and says so */
+    _Atomic uint32_t skip;        /* so many calls pass before the first that fails */
+    _Atomic uint32_t delay_us;    /* each call takes longer */
+    _Atomic uint64_t calls, faults;
+};
+
+struct control {
+    uint64_t seed;
+    struct rule rules[OP_END];
+};
+
+struct extent {
+    off_t at, end;
+};
+
+/* A file of the store; what was written to it and not synced yet. */
+struct file {
+    char path[PATH_SIZE];
+    int synced_fd; /* -1: no copy is kept */
+    struct extent dirty[EXTENTS_MAX];
+    size_t n_dirty;
+};
+
+static struct {
+    pthread_once_t once;
+    pthread_mutex_t lock;
+    struct control *control; /* NULL: nothing is to be done */
+    const char *path;
+    bool keeps_synced;
+    struct file files[FILES_MAX];
+    size_t n_files;
+    _Atomic uint8_t of_fd[FD_MAX]; /* 0, or 1 + the index of its file */
+    _Atomic uint64_t n_random;
+} disk = {.once = PTHREAD_ONCE_INIT, .lock = PTHREAD_MUTEX_INITIALIZER};
+
+/* Headers declare these by attributes that the library's own definitions need not repeat. */
+int open(const char *path, int flags, ...);
+int open64(const char *path, int flags, ...);
+
+static int raw_open(const char *path, int flags, mode_t mode)
+{
+    return (int)syscall(SYS_openat, AT_FDCWD, path, flags, mode);
+}
+
+static void begin(void)
+{
+    const char *path = getenv("FAULT_DISK"), *control = getenv("FAULT_DISK_CONTROL");
+    const char *synced = getenv("FAULT_DISK_SYNCED");
+    int fd = path != NULL && control != NULL ? raw_open(control, O_RDWR | O_CLOEXEC, 0) : -1;
+    if (fd < 0)
+        return;
+    void *map = mmap(NULL, sizeof(struct control), PROT_READ | PROT_WRITE, MAP_SHARED, fd, 0);
+    syscall(SYS_close, fd);
+    disk.path = path;
+    disk.keeps_synced = synced != NULL && strcmp(synced, "1") == 0;
+    disk.control = map != MAP_FAILED ? map : NULL;
+}
+
+/* ── faults ── */
+
+static uint64_t next_random(void)
+{
+    uint64_t x = disk.control->seed + 0x9e3779b97f4a7c15U * (1 + atomic_fetch_add(&disk.n_random, 1));
+    x = (x ^ (x >> 30)) * 0xbf58476d1ce4e5b9U;
+    x = (x ^ (x >> 27)) * 0x94d049bb133111ebU;
+    return x ^ (x >> 31);
+}
+
+/* Whether this call fails; *error is then what by. */
+static bool fails(enum op op, int *error)
+{
+    struct rule *r = &disk.control->rules[op];
+    uint32_t skip = atomic_load(&r->skip);
+    atomic_fetch_add(&r->calls, 1);
+    for (uint32_t waited_us = 0; waited_us < atomic_load(&r->delay_us); waited_us += NAP_US)
+        nanosleep(&(struct timespec){.tv_nsec = NAP_US * 1000L}, NULL);
+    if (skip > 0) {
+        atomic_compare_exchange_strong(&r->skip, &skip, skip - 1);
+        return false;
+    }
+    if (next_random() % MILLION >= atomic_load(&r->per_million))
+        return false;
+    atomic_fetch_add(&r->faults, 1);
+    *error = (int)atomic_load(&r->error);
+    return true;
+}
+
+/* ── which files, and what of them is synced ── */
+
+static bool is_of_store(const char *path)
+{
+    size_t len;
+    pthread_once(&disk.once, begin);
+    if (disk.control == NULL)
+        return false;
+    len = strlen(disk.path);
+    return strncmp(path, disk.path, len) == 0 && (path[len] == '\0' || path[len] == '-') &&
+           strcmp(path + len, "-shm") != 0;
+}
+
+static struct file *file_of(int fd)
+{
+    uint8_t slot = fd >= 0 && fd < FD_MAX ? atomic_load(&disk.of_fd[fd]) : 0;
+    return slot > 0 ? &disk.files[slot - 1] : NULL;
+}
+
+static size_t file_index(const char *path)
+{
+    for (size_t i = 0; i < disk.n_files; i++)
+        if (strcmp(disk.files[i].path, path) == 0)
+            return i;
+    if (disk.n_files == FILES_MAX)
+        abort();
+    disk.files[disk.n_files].synced_fd = -1;
+    snprintf(disk.files[disk.n_files].path, PATH_SIZE, "%s", path);
+    return disk.n_files++;
+}
+
+static void remember(int fd, const char *path)
+{
+    char synced[PATH_SIZE + 8];
+    if (fd < 0 || fd >= FD_MAX)
+        return;
+    pthread_mutex_lock(&disk.lock);
+    struct file *f = &disk.files[file_index(path)];
+    if (disk.keeps_synced && f->synced_fd < 0) {
+        snprintf(synced, sizeof(synced), "%s.synced", path);
+        f->synced_fd = raw_open(synced, O_RDWR | O_CREAT | O_CLOEXEC, 0600);
+    }
+    atomic_store(&disk.of_fd[fd], (uint8_t)(f - disk.files + 1));
+    pthread_mutex_unlock(&disk.lock);
+}
+
+static void add_dirty(struct file *f, off_t at, off_t end)
+{
+    pthread_mutex_lock(&disk.lock);
+    struct extent *last = f->n_dirty > 0 ? &f->dirty[f->n_dirty - 1] : NULL;
+    if (last != NULL && (last->end == at || f->n_dirty == EXTENTS_MAX)) {
+        last->at = last->at < at ? last->at : at; /* without room, what is between counts as written, too */
+        last->end = last->end > end ? last->end : end;
+    } else {
+        f->dirty[f->n_dirty++] = (struct extent){at, end};
+    }
+    pthread_mutex_unlock(&disk.lock);
+}
+
+static void copy(int from, int to, off_t at, off_t end)
+{
+    char block[65536];
+    while (at < end) {
+        size_t want = (size_t)(end - at) < sizeof(block) ? (size_t)(end - at) : sizeof(block);
+        ssize_t n = syscall(SYS_pread64, from, block, want, at);
+        if (n <= 0 || syscall(SYS_pwrite64, to, block, (size_t)n, at) != n)
+            return; /* the rest is beyond the file's end */
+        at += n;
+    }
+}
+
+static void synced(struct file *f, int fd, bool is_written)
+{
+    struct stat now;
+    pthread_mutex_lock(&disk.lock);
+    for (size_t i = 0; is_written && f->synced_fd >= 0 && i < f->n_dirty; i++)
+        copy(fd, f->synced_fd, f->dirty[i].at, f->dirty[i].end);
+    if (is_written && f->synced_fd >= 0 && fstat(fd, &now) == 0)
+        (void)!syscall(SYS_ftruncate, f->synced_fd, now.st_size);
+    f->n_dirty = 0;
+    pthread_mutex_unlock(&disk.lock);
+}
+
+/* ── what stands between ── */
+
+static int do_open(const char *path, int flags, mode_t mode)
+{
+    int error = 0;
+    bool is_ours = is_of_store(path);
+    if (is_ours && fails(OP_OPEN, &error) && error != 0) {
+        errno = error;
+        return -1;
+    }
+    int fd = raw_open(path, flags, mode);
+    if (is_ours)
+        remember(fd, path);
+    return fd;
+}
+
+static mode_t mode_of(int flags, va_list args)
+{
+    return flags & (O_CREAT | __O_TMPFILE) ? (mode_t)va_arg(args, int) : 0;
+}
+
+int open(const char *path, int flags, ...)
+{
+    va_list args;
+    va_start(args, flags);
+    mode_t mode = mode_of(flags, args);
+    va_end(args);
+    return do_open(path, flags, mode);
+}
+
+int open64(const char *path, int flags, ...)
+{
+    va_list args;
+    va_start(args, flags);
+    mode_t mode = mode_of(flags, args);
+    va_end(args);
+    return do_open(path, flags, mode);
+}
+
+int close(int fd)
+{
+    if (fd >= 0 && fd < FD_MAX)
+        atomic_store(&disk.of_fd[fd], 0);
+    return (int)syscall(SYS_close, fd);
+}
+
+int unlink(const char *path)
+{
+    char synced_path[PATH_SIZE + 8];
+    if (is_of_store(path) && disk.keeps_synced) {
+        pthread_mutex_lock(&disk.lock);
+        struct file *f = &disk.files[file_index(path)];
+        if (f->synced_fd >= 0)
+            syscall(SYS_close, f->synced_fd);
+        f->synced_fd = -1;
+        f->n_dirty = 0;
+        pthread_mutex_unlock(&disk.lock);
+        snprintf(synced_path, sizeof(synced_path), "%s.synced", path);
+        syscall(SYS_unlinkat, AT_FDCWD, synced_path, 0);
+    }
+    return (int)syscall(SYS_unlinkat, AT_FDCWD, path, 0);
+}
+
+ssize_t pwrite64(int fd, const void *data, size_t len, off64_t at)
+{
+    struct file *f = file_of(fd);
+    int error = 0;
+    if (f != NULL && fails(OP_WRITE, &error)) {
+        if (error != 0) {
+            errno = error;
+            return -1;
+        }
+        len /= 2;
+        if (len == 0)
+            return 0;
+    }
+    ssize_t n = syscall(SYS_pwrite64, fd, data, len, at);
+    if (f != NULL && n > 0)
+        add_dirty(f, at, at + n);
+    return n;
+}
+
+ssize_t pwrite(int fd, const void *data, size_t len, off_t at)
+{
+    return pwrite64(fd, data, len, at);
+}
+
+ssize_t write(int fd, const void *data, size_t len)
+{
+    struct file *f = file_of(fd);
+    if (f == NULL)
+        return syscall(SYS_write, fd, data, len);
+    off_t at = lseek(fd, 0, SEEK_CUR);
+    ssize_t n = pwrite64(fd, data, len, at);
+    if (n > 0)
+        lseek(fd, at + n, SEEK_SET);
+    return n;
+}
+
+static int do_sync(int fd, long number)
+{
+    struct file *f = file_of(fd);
+    int error = 0;
+    if (f != NULL && fails(OP_SYNC, &error) && error != 0) {
+        synced(f, fd, false);
+        errno = error;
+        return -1;
+    }
+    int rc = (int)syscall(number, fd);
+    if (f != NULL)
+        synced(f, fd, rc == 0);
+    return rc;
+}
+
+int fsync(int fd)
+{
+    return do_sync(fd, SYS_fsync);
+}
+
+int fdatasync(int fd)
+{
+    return do_sync(fd, SYS_fdatasync);
+}
+
+int ftruncate64(int fd, off64_t len)
+{
+    int error = 0;
+    if (file_of(fd) != NULL && fails(OP_TRUNCATE, &error) && error != 0) {
+        errno = error;
+        return -1;
+    }
+    return (int)syscall(SYS_ftruncate, fd, len);
+}
+
+int ftruncate(int fd, off_t len)
+{
+    return ftruncate64(fd, len);
+}

@@ -1,0 +1,178 @@
+"""What a program finds around it on a host of a company that has rollcalld: a name server, a resolver behind it that knows the rest of
+the world, a web server out there, and a service whose backends come and go. Programs that stay and resolve names by themselves
+(DAEMONS) run with the examples that users get (contrib/clients)."""
+
+import json
+import os
+import subprocess
+import sys
+
+import tools
+from hosts import NETWORK
+from lone_host import LoneHost
+from source_tree import source_path
+
+SERVICE, OUTSIDE = "web.service.local", "www.example.org"
+OUTSIDE_ADDRESS = f"{NETWORK}200"
+
+EXAMPLES = source_path("contrib/clients")
+GREETER = os.path.join(os.path.dirname(os.path.abspath(__file__)), "greeter.py")
+
+UNBOUND = f"""server:
+  interface: 127.0.0.2
+  do-daemonize: no
+  username: ""
+  chroot: ""
+  directory: "FOLDER"
+  pidfile: ""
+  use-syslog: no
+  module-config: "iterator"
+  local-zone: "example.org." static
+  local-data: "{OUTSIDE}. 60 IN A {OUTSIDE_ADDRESS}"
+remote-control:
+  control-enable: no
+"""
+NGINX = f"""daemon off;
+master_process off;
+pid FOLDER/nginx.pid;
+events {{}}
+http {{
+    access_log off;
+    client_body_temp_path FOLDER;
+    proxy_temp_path FOLDER;
+    fastcgi_temp_path FOLDER;
+    uwsgi_temp_path FOLDER;
+    scgi_temp_path FOLDER;
+    include FOLDER/nginx.conf;
+    server {{
+        listen 8080;
+        server_name {OUTSIDE};
+        location / {{
+            set $outside {OUTSIDE};
+            proxy_pass http://$outside;
+        }}
+    }}
+}}
+"""
+HAPROXY = f"""defaults
+    mode http
+    timeout connect 5s
+    timeout client 30s
+    timeout server 30s
+frontend all
+    bind 127.0.0.1:8090
+    use_backend outside if {{ hdr(host) {OUTSIDE} }}
+    default_backend web
+backend outside
+    server one {OUTSIDE}:80 resolvers rollcall init-addr none
+"""
+PROMETHEUS = f"""
+  - job_name: www
+    dns_sd_configs:
+      - names: [{OUTSIDE}]
+        type: A
+        port: 80
+global:
+  scrape_interval: 1s
+"""
+NSCD = """enable-cache hosts yes
+positive-time-to-live hosts 3600
+"""
+RESOLVED = """[Resolve]
+DNS=127.0.0.1
+Domains=~service.local ~.
+"""
+
+# Programs ask nscd without being told to, where its socket is. So only those that are about it see it.
+SEES_NSCD = "mount --bind FOLDER/nscd /run/nscd"
+
+DAEMONS = {
+    "unbound": ["-d", "-c", "FOLDER/unbound.conf"],
+    "nginx": ["-e", "stderr", "-c", "FOLDER/nginx-main.conf"],
+    "haproxy": ["-db", "-f", "FOLDER/haproxy-main.cfg", "-f", "FOLDER/haproxy.cfg"],
+    "prometheus": ["--config.file=FOLDER/prometheus.yml", "--storage.tsdb.path=FOLDER/prometheus", "--web.listen-address=127.0.0.1:8100"],
+    "nscd": ["-F", "-f", "FOLDER/nscd.conf"],
+    "systemd-resolved": [],
+}
+
+
+def example(name):
+    with open(os.path.join(EXAMPLES, name), encoding="utf-8") as f:
+        return f.read()
+
+
+class World:
+    def __init__(self, folder, make_server):
+        self.folder = str(folder)
+        self.host = LoneHost(self.folder)
+        self.make_server = make_server
+        self.backends, self.ids = [], {}  # addresses, the oldest one first
+        self.processes = {}
+
+    def start(self):
+        self._plug_in()
+        with self.host:
+            self.server = self.make_server(dns="127.0.0.1:53", options={"forward.upstreams": "127.0.0.2", "dns.ttl": "1s"})
+        self._write_files()
+        self._greet(OUTSIDE_ADDRESS)
+        for _ in range(3):
+            self.add()
+        for name, args in DAEMONS.items():
+            if tools.find(name) is not None:
+                self._start(name, args)
+
+    def _plug_in(self):
+        """systemd-resolved asks nobody while there is no network but loopback."""
+        self.host.run("ip", "link", "add", "eth0", "type", "veth", "peer", "name", "peer")
+        self.host.run("ip", "address", "add", "10.78.0.1/24", "dev", "eth0")
+        for link in ("peer", "eth0"):
+            self.host.run("ip", "link", "set", link, "up")
+
+    def write(self, name, text):
+        path = os.path.join(self.folder, name)
+        os.makedirs(os.path.dirname(path), exist_ok=True)
+        with open(path, "w", encoding="utf-8") as f:
+            f.write(text.replace("FOLDER", self.folder))
+        return path
+
+    def _write_files(self):
+        files = {"unbound.conf": UNBOUND, "nginx-main.conf": NGINX, "nginx.conf": example("nginx.conf"), "haproxy-main.cfg": HAPROXY,
+                 "haproxy.cfg": example("haproxy.cfg"), "nscd.conf": NSCD, "nscd/empty": "", "run/systemd/resolved.conf.d/lone.conf": RESOLVED,
+                 "prometheus.yml": example("prometheus.yml").replace("15s", "1s") + PROMETHEUS}
+        for name, text in files.items():
+            self.write(name, text)
+
+    def _start(self, name, args):
+        command = ["sh", "-c", f'{SEES_NSCD} && exec "$@"', "sh", tools.find(name), *args] if name == "nscd" else [name, *args]
+        with open(os.path.join(self.folder, f"{name}.log"), "wb") as log:
+            self.host.start(*self.filled(command), stdout=log, stderr=log)
+
+    def filled(self, words):
+        return [w.replace("FOLDER", self.folder) for w in words]
+
+    def _greet(self, address):
+        process = self.host.start(sys.executable, GREETER, address, stdout=subprocess.PIPE)
+        assert process.stdout.readline() == b"ready\n"
+        self.processes[address] = process
+
+    # ── what operators do ──
+
+    def rollcall(self, *args):
+        with self.host:
+            return self.server.cli(*args).stdout
+
+    def add(self):
+        address = f"{NETWORK}{10 + len(self.processes)}"
+        self._greet(address)
+        self.ids[address] = json.loads(self.rollcall("register", "web", address, 80, "--ttl", 0, "--json"))["id"]
+        self.backends.append(address)
+
+    def replace(self):
+        """A new one comes, the oldest one goes: out of the answers, a wait as long as the server says, and its end."""
+        self.add()
+        oldest = self.backends.pop(0)
+        self.rollcall("drain", "web", self.ids.pop(oldest), "--wait")
+        self.processes[oldest].terminate()
+
+    def close(self):
+        self.host.close()

@@ -1,0 +1,142 @@
+"""Programs that know nothing of rollcall, on a host whose resolv.conf names rollcalld and nobody else: each reaches a service, follows
+when all its backends are replaced, and reaches the rest of the world. Those that ask all the time lose no request meanwhile."""
+
+import contextlib
+import importlib.util
+import os
+import re
+import sys
+from pathlib import Path
+
+import pytest
+
+import hosts
+from greeter import GRPC_METHOD, GRPC_PORT
+from legacy_world import OUTSIDE, OUTSIDE_ADDRESS, SEES_NSCD, SERVICE, World
+from tools import Tool, find
+from waiting import wait_until
+
+pytestmark = [pytest.mark.about_others, pytest.mark.seconds(300)]
+
+FETCH_SOURCE = os.path.join(os.path.dirname(os.path.abspath(__file__)), "fetch.c")
+
+PYTHON = "import sys, urllib.request as u; print(u.urlopen(sys.argv[1]).read())"
+# gRPC asks again when a connection ends, but not within 30 s unless told
+GRPC = f"""import sys, time, grpc
+channel = grpc.insecure_channel(sys.argv[1] + ':{GRPC_PORT}', [("grpc.dns_min_time_between_resolutions_ms", 100)])
+for _ in range(int(sys.argv[2])):
+    print(channel.unary_unary('{GRPC_METHOD}')(b'', wait_for_ready=True, timeout=60).decode())
+    time.sleep(0.01)
+"""
+JAVA = """public class Fetch {
+    public static void main(String[] args) throws Exception {
+        for (int i = 0; i < Integer.parseInt(args[1]); i++) {
+            System.out.print(new String(new java.net.URL(args[0]).openStream().readAllBytes()));
+            Thread.sleep(10);
+        }
+    }
+}
+"""
+
+# What asks for NAME, or its first LABEL, and says the address of who answered; by the program that must be there.
+CLIENTS = {
+    "getent": ["getent", "ahosts", "NAME"],
+    "curl": ["curl", "-sS", "http://NAME/"],
+    "ssh": ["sh", "-c", "ssh -v -F none NAME 2>&1 | grep 'remote software version'"],
+    "psql": ["psql", "host=NAME user=any dbname=any sslmode=disable gssencmode=disable", "-Atc", "SELECT who"],
+    "python3": [sys.executable, "-c", PYTHON, "http://NAME/"],
+    "perl": ["perl", "-MHTTP::Tiny", "-e", "print HTTP::Tiny->new->get(shift)->{content}", "http://NAME/"],
+    "java": ["java", "-XX:TieredStopAtLevel=1", "FOLDER/Fetch.java", "http://NAME/", "1"],
+    "musl-gcc": ["FOLDER/fetch", "NAME"],
+    "grpc": ["env", "GRPC_DNS_RESOLVER=ares", sys.executable, "-c", GRPC, "NAME", "1"],
+    "nginx": ["curl", "-sS", "-H", "Host: NAME", "http://127.0.0.1:8080/"],
+    "haproxy": ["curl", "-sS", "-H", "Host: NAME", "http://127.0.0.1:8090/"],
+    "prometheus": ["curl", "-sS", "http://127.0.0.1:8100/api/v1/query?query=answered%7Bjob=%22LABEL%22%7D"],
+    "nscd": ["sh", "-c", f"{SEES_NSCD} && mount --bind FOLDER/files-alone /etc/nsswitch.conf && getent ahosts NAME"],
+    "systemd-resolved": ["sh", "-c", "mount --bind FOLDER/stub /etc/resolv.conf && getent ahosts NAME"],
+}
+
+LATE = ("prometheus", "nscd")  # they look at what they know every 5 and 15 s
+
+PACE = ["curl", "-sS", "--rate", "1000/s"]
+LOADS = {  # who asks how often while backends are replaced
+    # it would keep what it knows until it ends: --resolve makes it forget
+    "curl": (10000, [*PACE, "-H", "Connection: close", "--resolve", f"-{SERVICE}:80", f"http://{SERVICE}/?[1-COUNT]"]),
+    "haproxy": (10000, [*PACE, "http://127.0.0.1:8090/?[1-COUNT]"]),
+    "nginx": (3000, [*PACE, "http://127.0.0.1:8080/?[1-COUNT]"]),
+    "java": (500, ["java", "-XX:TieredStopAtLevel=1", "-Dsun.net.inetaddr.ttl=1", "-Dhttp.keepAlive=false", "FOLDER/Fetch.java",
+                   f"http://{SERVICE}/", "COUNT"]),
+    "grpc": (500, ["env", "GRPC_DNS_RESOLVER=ares", sys.executable, "-c", GRPC, SERVICE, "COUNT"]),
+}
+
+
+@pytest.fixture(scope="module")
+def world(module_server, tmp_path_factory):
+    if hosts.why_not() is not None or os.geteuid() != 0:
+        pytest.skip(hosts.why_not() or "needs root")
+    Tool("unbound")
+    world = World(tmp_path_factory.mktemp("legacy"), module_server)
+    world.write("Fetch.java", JAVA)
+    world.write("files-alone", "hosts: files\n")  # so that nobody but nscd can know
+    world.write("stub", "nameserver 127.0.0.53\n")
+    if find("musl-gcc") is not None:
+        Tool("musl-gcc").accepts("-static", "-o", f"{world.folder}/fetch", FETCH_SOURCE)
+    with contextlib.closing(world):
+        world.start()
+        yield world
+
+
+def is_there(client):
+    return find(client) is not None or client == "grpc" and importlib.util.find_spec(client) is not None
+
+
+def answered(world, client, name):
+    """The addresses of who answered."""
+    if not is_there(client):
+        pytest.skip(f"{client} is not installed")
+    words = [w.replace("NAME", name).replace("LABEL", name.split(".")[0]) for w in CLIENTS[client]]
+    out = world.host.output(*world.filled(words))
+    print(client, name, out)
+    return set(re.findall(r"\b10\.77\.0\.\d+\b", out))
+
+
+@pytest.mark.parametrize("client", CLIENTS)
+def test_a_service_is_reached(world, client):
+    found = wait_until(lambda: answered(world, client, SERVICE))
+    assert found <= set(world.backends)
+
+
+@pytest.mark.parametrize("client", CLIENTS)
+def test_the_rest_of_the_world_is_reached(world, client):
+    assert wait_until(lambda: answered(world, client, OUTSIDE)) == {OUTSIDE_ADDRESS}
+
+
+@pytest.fixture(scope="module")
+def heard(world):
+    """What those who ask all the time have heard while all backends were replaced, one at a time."""
+    old, loads, heard = set(world.backends), [], {}
+    for name in filter(is_there, LOADS):
+        count, command = LOADS[name]
+        heard[name] = world.write(f"{name}.heard", "")
+        with open(heard[name], "wb") as log:
+            loads.append(world.host.start(*world.filled(w.replace("COUNT", str(count)) for w in command), stdout=log, stderr=log))
+    while old & set(world.backends) or any(load.poll() is None for load in loads):
+        world.replace()
+    return {name: Path(path).read_text(encoding="utf-8").splitlines() for name, path in heard.items()}
+
+
+@pytest.mark.parametrize("name", LOADS)
+def test_no_request_is_lost(heard, name):
+    if name not in heard:
+        pytest.skip(f"{name} is not installed")
+    bad = [line for line in heard[name] if not line.startswith("answered")]
+    assert (len(heard[name]), bad) == (LOADS[name][0], [])
+
+
+@pytest.mark.parametrize("client", CLIENTS)
+def test_it_follows(world, heard, client):
+    def follows():
+        found = answered(world, client, SERVICE)
+        return found and found <= set(world.backends)
+
+    assert wait_until(follows) if client in LATE else follows()

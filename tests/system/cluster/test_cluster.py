@@ -1,0 +1,388 @@
+"""Several nodes, one registry: a real etcd, real nodes, real clients."""
+
+import itertools
+import json
+import os
+import re
+import signal
+import subprocess
+import time
+
+import pytest
+import redis
+
+from dns_client import DnsClient
+from listing import listed
+from ports import free_ports
+from resp_client import RespClient, encode
+from rollcall_server import LEASE_S, Server
+from waiting import PATIENCE_S, lasts, sometimes, stays, wait_until
+
+pytestmark = pytest.mark.seconds(120)
+
+
+def test_what_one_node_registers_all_answer(cluster):
+    c = cluster(nodes=3)
+    c[0].call("REGISTER", "web", "10.0.0.1", 80)
+    c[1].call("REGISTER", "web", "10.0.0.2", 80)
+    c.wait_answer("web", ["10.0.0.1", "10.0.0.2"])
+    c[2].call("DEREGISTER", "web", "10-0-0-1-80")
+    c.wait_answer("web", ["10.0.0.2"])
+
+
+def info(node):
+    return node.redis().info("cluster")
+
+
+def test_a_lease_is_renewed_at_any_node(cluster):
+    """Only the owner keeps the lease: a renewal elsewhere reaches it, and costs etcd nothing."""
+    c = cluster(nodes=3)
+    turns = itertools.cycle(c)
+
+    def renews():
+        node = next(turns)
+        time.sleep(0.2)
+        return node.cli("renew", "web", "10-0-0-1-80", check=False).returncode == 0 and node.ask("web.service.local", "A") == ["10.0.0.1"]
+
+    def figures():
+        return [(info(n)["cluster_writes"], info(n)["nodes_unanswered"]) for n in c]
+
+    def is_kept():
+        """a lease of three seconds is there after seven"""
+        c[0].call("REGISTER", "web", "10.0.0.1", 80, "TTL", "1h")
+        c.wait_answer("web", ["10.0.0.1"])
+        c[0].call("REGISTER", "web", "10.0.0.1", 80, "TTL", "3s")
+        before = figures()
+        return lasts(renews, 7) and figures() == before
+
+    sometimes(is_kept)
+    assert info(c[1])["nodes_asked"] > 0
+    c.wait_answer("web", [])
+
+
+def test_instances_outlive_their_node(cluster):
+    """The others take over what a killed node had, and it is answered all the time."""
+    c = cluster(nodes=3)
+    for i in range(30):
+        c[0].call("REGISTER", "web", f"10.0.0.{i}", 80, "TTL", "8s")
+    c[0].call("REGISTER", "forever", "10.0.0.99", 80, "TTL", 0)
+    wait_until(lambda: c[1].call("LIST", "web", "CONSISTENT") and len(c[2].call("LIST", "web")) == 30)
+    c[0].kill()
+
+    def goes_on():
+        for i in range(30):
+            assert c[1 + i % 2].call("RENEW", "web", f"10-0-0-{i}-80") == 8
+        assert len(c[1].ask("web.service.local", "SRV", tcp=True)) == 30
+        assert c[2].ask("forever.service.local", "A") == ["10.0.0.99"]
+        time.sleep(0.5)
+        return True
+
+    wait_until(lambda: goes_on() and {f.get("owner", "self") for f in listed(c[1], "web")} == {"self", "n2"})
+    stays(goes_on, 9, "for longer than a lease")
+    assert [n["live"] for n in nodes(c[1]) if n["name"] == "n0"] in ([], [0])
+
+
+def nodes(node):
+    return json.loads(node.cli("--json", "status", "cluster").stdout)["cluster"]["nodes"]
+
+
+def test_a_node_that_stops_leaves_at_once(cluster):
+    c = cluster(nodes=2, options={"etcd.session": "5m"})
+    c[0].call("REGISTER", "web", "10.0.0.1", 80, "TTL", "1h")
+    c.wait_answer("web", ["10.0.0.1"])
+    c[0].stop()
+    wait_until(lambda: "left" in listed(c[1], "web")[0], what="the other node has taken over")
+
+
+def test_a_restarted_node_finds_its_instances(cluster):
+    c = cluster(nodes=2, options={"etcd.session": "5m"})  # or the other one has them by then
+    c[0].call("REGISTER", "web", "10.0.0.1", 80, "TTL", "5m")
+    revision = listed(c[0], "web")[0]["revision"]
+    c[0].kill()
+    c[0].expected_status = 0
+    c[0].start()
+    assert c[0].ask("web.service.local", "A") == ["10.0.0.1"]
+    assert listed(c[0], "web")[0]["revision"] // 128 == revision // 128
+
+
+def test_renewals_even_the_shares_out(cluster):
+    """One node has all, as after a restart of the others. Once the other one has its share renewals write nothing again."""
+    c = cluster(nodes=2)
+    ids = [f"i{n}" for n in range(300)]
+    for n, id in enumerate(ids):
+        c[0].call("REGISTER", "web", "10.0.0.1", 1000 + n, "ID", id, "TTL", "10m")
+    c.wait_answer("web", ["10.0.0.1"])
+
+    def owned():
+        for id in ids:
+            assert c[1].call("RENEW", "web", id) == 600
+        return {n["name"]: n["instances"] for n in nodes(c[1])}
+
+    wait_until(lambda: owned() == {"n0": 220, "n1": 80}, 20, "the shares differ by half and a hundred")
+    writes = [info(n)["cluster_writes"] for n in c]
+    owned()
+    assert [info(n)["cluster_writes"] for n in c] == writes
+
+
+def test_without_etcd_names_are_answered(cluster):
+    """Nothing is promised, nothing ends, and afterwards it goes on where it was."""
+    c = cluster(nodes=2, options={"etcd.stale": "3s"})
+    c[0].call("REGISTER", "web", "10.0.0.1", 80, "TTL", "7s")
+    c.wait_answer("web", ["10.0.0.1"])
+    c.etcd.members[0].pause()
+    for node in c:
+        node.wait_log("event=stale")
+        assert node.ask("web.service.local", "A") == ["10.0.0.1"]
+        assert [o.code for o in node.query("web.service.local", "A", use_edns=0).options] == [3]
+        with pytest.raises(redis.ResponseError, match="^UNAVAILABLE"):
+            node.call("RENEW", "web", "10-0-0-1-80")
+        with pytest.raises(redis.ResponseError, match="^UNAVAILABLE"):
+            node.call("REGISTER", "web", "10.0.0.2", 80)
+        with pytest.raises(redis.ResponseError, match="^UNAVAILABLE"):
+            node.call("LIST", "web", "CONSISTENT")
+    stays(lambda: c[1].ask("web.service.local", "A") == ["10.0.0.1"], 5, "the name is answered")
+    c.etcd.members[0].resume()
+    for node in c:
+        node.wait_log("event=fresh")
+    wait_until(lambda: renews(c[1]), what="leases are renewed again")
+    assert c[1].query("web.service.local", "A", use_edns=0).options == ()
+    c.wait_answer("web", [])
+
+
+def renews(node):
+    try:
+        return node.call("RENEW", "web", "10-0-0-1-80") == 7
+    except redis.ResponseError as error:
+        assert str(error).startswith("UNAVAILABLE"), error
+        return False
+
+
+def test_a_start_waits_for_etcd(cluster):
+    """Meanwhile it sends clients to others, and says what it waits for."""
+    c = cluster(nodes=1)
+    c[0].call("REGISTER", "web", "10.0.0.1", 80, "TTL", 0)
+    c.etcd.stop()
+    dns, registry = (f"127.0.0.1:{port}" for port in free_ports(2))
+    late = c.add("late", start=False, dns=dns, registry=registry)
+    late.launch()
+    late.wait_log("event=waiting")
+    answer = DnsClient(dns).query("web.service.local", use_edns=0)
+    assert answer.rcode() == 2 and [o.code for o in answer.options] == [14]
+    with RespClient(("127.0.0.1", int(registry.split(":")[1]))) as client:
+        assert client.call("LIST").startswith("UNAVAILABLE this node is starting")
+        assert client.call("REGISTER", "web", "10.0.0.2", 80).startswith("UNAVAILABLE")
+        info = client.call("INFO", "cluster")
+        assert "ready:0" in info and "age_ms" not in info  # there is no view yet that could have an age
+        assert re.search(r"^member0:endpoint=127\.0\.0\.1:\d+,.*failing=connection refused", info, re.M), info
+    late.signal(signal.SIGTERM)
+    assert late.process.wait(PATIENCE_S) == 0
+    late.process = None
+    late.launch()
+    c.etcd.start()
+    late.wait_ready()
+    assert late.ask("web.service.local", "A") == ["10.0.0.1"]
+
+
+def test_one_name_is_one_process(cluster):
+    c = cluster(nodes=1)
+    twin = c.add("n0")
+    assert c[0].process.wait(PATIENCE_S) == 3
+    assert c[0].log().count("event=superseded") == 1
+    c[0].expected_status = 3
+    assert twin.call("REGISTER", "web", "10.0.0.1", 80)[1] == LEASE_S
+
+
+def test_status_and_ls_know_of_all(cluster):
+    """What only the owner knows is asked of the owner."""
+    c = cluster(nodes=2)
+    c[0].call("REGISTER", "web", "10.0.0.1", 80, "CHECK", "ttl 1h")
+    c[1].call("REPORT", "web", "10-0-0-1-80", "WARNING", "slow today")
+    c.wait_answer("web", ["10.0.0.1"])
+    shown = c[1].cli("ls", "web").stdout
+    assert re.search(r"^10-0-0-1-80 .* \d+[hms]\w* .* n0$", shown, re.M), shown
+    assert re.search(r"^10-0-0-1-80 +warning +ttl 1h +slow today$", shown, re.M), shown
+    entry = json.loads(c[1].cli("--json", "ls", "web").stdout)[0]
+    assert entry["owner"] == "n0" and entry["left"] > 0
+    status = wait_until(lambda: members(c[1]), what="etcd is looked at")
+    assert [m["version"].split(".")[0] for m in status["members"]] == ["3"] and status["warnings"] == []
+    assert [(n["name"], n["live"], n["instances"]) for n in status["nodes"]] == [("n0", 1, 1), ("n1", 1, 0)]
+    shown = c[1].cli("status", "cluster").stdout
+    assert re.search(r"^n0 +127\.0\.0\.1:\d+ +live(, leader)? +1$", shown, re.M) and shown.count("live, leader") == 1, shown
+
+
+def test_ls_does_not_wait_for_an_owner_that_stands_still(cluster):
+    c = cluster(nodes=2, options={"etcd.session": "30s"})
+    c[0].call("REGISTER", "web", "10.0.0.1", 80)
+    c.wait_answer("web", ["10.0.0.1"])
+    c[0].signal(signal.SIGSTOP)
+    shown = c[1].cli("--timeout", "1h", "ls", "web").stdout
+    c[0].signal(signal.SIGCONT)
+    assert re.search(r"^10-0-0-1-80 +10\.0\.0\.1:80 +passing +1 +\? +n0$", shown, re.M), shown
+
+
+def members(node):
+    status = json.loads(node.cli("--json", "status", "cluster").stdout)["cluster"]
+    return status if status["members"] else None
+
+
+def test_status_warns_of_a_full_etcd(cluster):
+    c = cluster(nodes=1, options={"etcd.quota": "1m", "etcd.compact": 0})
+    for i in range(60):
+        c.etcd.ctl("put", f"/other/{i}", "x" * 20000)
+    wait_until(lambda: len(json.loads(c[0].cli("--json", "status").stdout)["cluster"]["warnings"]) == 2, what="two warnings")
+    shown = c[0].cli("status").stdout
+    assert "warning: no node compacts etcd" in shown
+    assert re.search(r"^warning: etcd 127\.0\.0\.1:\d+ has used \d+ % of its quota", shown, re.M)
+    wait_until(lambda: "space of etcd" in str(c[0].call("EVENTS")), what="whoever wants to hear of troubles is told")
+
+
+def test_changes_have_the_same_revisions_everywhere(cluster):
+    c = cluster(nodes=2)
+    with RespClient((c[0].registry_host, c[0].registry_port)) as a, RespClient((c[1].registry_host, c[1].registry_port)) as b:
+        for client in (a, b):
+            assert client.call("WATCH") == "OK"
+            assert client.read()[0] == "live"
+        for i in range(5):
+            c[i % 2].call("REGISTER", "web", f"10.0.0.{i}", 80)
+        c[0].call("DRAIN", "web", "10-0-0-1-80")
+        c[1].call("DEREGISTER", "web", "10-0-0-0-80")
+        seen = [[client.read()[:7] for _ in range(7)] for client in (a, b)]
+    assert seen[0] == seen[1]
+    revisions = [frame[1] for frame in seen[0]]
+    assert revisions == sorted(set(revisions))
+    with RespClient((c[1].registry_host, c[1].registry_port)) as b:  # who followed one node goes on at another one
+        assert b.call("WATCH", "FROM", revisions[4]) == "OK"
+        assert [b.read()[:7] for _ in range(2)] == seen[0][5:]
+        assert b.read() == ["live", revisions[-1]]
+    serials = {str(n.query("service.local", "SOA").answer[0][0].serial) for n in c}
+    assert len(serials) == 1
+
+
+def test_passwords_keep_nodes_not_apart(cluster):
+    """Clients need the password of the protocol, nodes know each other by etcd."""
+    c = cluster(nodes=0)
+    for name, password in (("a", "sesame"), ("b", "open")):
+        c.add(name, files={"password": password + "\n"}, options={"registry.password_file": "{folder}/password"}, start=False)
+        os.chmod(c.nodes[-1].path("password"), 0o600)
+        c.nodes[-1].start()
+    a, b = c[0].redis(password="sesame"), c[1].redis(password="open")
+    a.execute_command("REGISTER", "web", "10.0.0.1", 80)
+    c.wait_answer("web", ["10.0.0.1"])
+    assert b.execute_command("RENEW", "web", "10-0-0-1-80") == LEASE_S
+    assert b.info("cluster")["nodes_unanswered"] == 0
+    with pytest.raises(redis.AuthenticationError):
+        c[1].redis().execute_command("RENEW", "web", "10-0-0-1-80")
+
+
+def test_etcd_may_want_a_password(cluster):
+    c = cluster(nodes=0, args=["--bcrypt-cost=4"])
+    c.etcd.ctl("user", "add", "root:secret")
+    c.etcd.ctl("user", "add", "rollcall:tell me")
+    c.etcd.ctl("role", "add", "rollcall")
+    c.etcd.ctl("role", "grant-permission", "rollcall", "--prefix=true", "readwrite", "/rollcall/")
+    c.etcd.ctl("user", "grant-role", "rollcall", "rollcall")
+    c.etcd.ctl("user", "grant-role", "root", "root")
+    c.etcd.ctl("auth", "enable")
+    options = {"etcd.user": "rollcall", "etcd.password_file": "{folder}/password"}
+    wrong = c.add("wrong", files={"password": "guess\n"}, options=options, start=False)
+    right = c.add("right", files={"password": "tell me\n"}, options=options, start=False)
+    for node in c:
+        os.chmod(node.path("password"), 0o600)
+    wrong.launch()
+    assert "authentication failed" in wrong.wait_log("event=waiting")[0]
+    wrong.signal(signal.SIGTERM)
+    assert wrong.process.wait(PATIENCE_S) == 0
+    right.start()
+    right.call("REGISTER", "web", "10.0.0.1", 80)
+    assert right.ask("web.service.local", "A") == ["10.0.0.1"]
+
+
+def test_a_member_of_three_may_go(cluster):
+    c = cluster(nodes=2, members=3)
+    c[0].call("REGISTER", "web", "10.0.0.1", 80)
+    c.wait_answer("web", ["10.0.0.1"])
+    for i, member in enumerate(c.etcd.members):
+        member.kill()
+        service = f"s{i}"
+        wait_until(lambda name=service: registers(c[0], name), what="the others take writes")
+        c.wait_answer(service, ["10.0.0.9"])
+        member.start()
+        c.etcd.wait_healthy()
+    assert c[1].ask("web.service.local", "A") == ["10.0.0.1"]
+
+
+def registers(node, service):
+    try:
+        return node.call("REGISTER", service, "10.0.0.9", 80, "TTL", "10m")
+    except redis.ResponseError as error:
+        assert str(error).startswith("UNAVAILABLE"), error
+        return None
+
+
+def test_service_files_belong_to_one_machine():
+    s = Server(options={"store.type": "etcd", "registry.services_dir": "{folder}/services"})
+    try:
+        os.mkdir(s.path("services"))
+        s.write("services/db.json", '{"services": {"db": ["10.0.0.20:5432"]}}')
+        done = subprocess.run([*s.command, "-t"], capture_output=True, text=True, check=False)
+        assert done.returncode == 1
+        assert "db.json is a service file" in done.stderr and "rollcall import" in done.stderr
+        os.unlink(s.path("services/db.json"))
+        assert subprocess.run([*s.command, "-t"], capture_output=True, check=False).returncode == 0
+    finally:
+        s.clean()
+
+
+def test_a_consistent_list_keeps_its_place(cluster):
+    """It waits for etcd, and what was asked behind it waits for it."""
+    c = cluster(nodes=2)
+    with RespClient((c[1].registry_host, c[1].registry_port)) as client:
+        for i in range(20):
+            c[0].call("REGISTER", "web", "10.0.0.1", 1000 + i)
+            client.send_raw(b"".join(encode(*words) for words in (
+                ("PING",), ("LIST", "web", "CONSISTENT"), ("RENEW", "web", f"10-0-0-1-{1000 + i}"), ("LIST", "consistent"), ("PING", "x"))))
+            assert client.read() == "PONG"
+            assert len(client.read()) == i + 1
+            assert client.read() == LEASE_S
+            assert len(client.read()) == 1
+            assert client.read() == "x"
+
+
+def make_certificates(folder):
+    def openssl(*args):
+        subprocess.run(["openssl", *args], cwd=folder, check=True, capture_output=True)
+
+    key = ("-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:prime256v1", "-nodes")
+    openssl("req", "-x509", *key, "-keyout", "ca.key", "-out", "ca.pem", "-subj", "/CN=test CA", "-days", "2")
+    with open(os.path.join(folder, "names"), "w", encoding="utf-8") as f:
+        f.write("subjectAltName=IP:127.0.0.1\nextendedKeyUsage=serverAuth,clientAuth\n")
+    for name in ("server", "client"):
+        openssl("req", *key, "-keyout", f"{name}.key", "-out", f"{name}.csr", "-subj", f"/CN={name}")
+        openssl("x509", "-req", "-in", f"{name}.csr", "-CA", "ca.pem", "-CAkey", "ca.key", "-CAcreateserial", "-days", "2", "-out",
+                f"{name}.pem", "-extfile", "names")
+
+
+def test_etcd_may_speak_tls(cluster, tmp_path):
+    make_certificates(tmp_path)
+    c = cluster(nodes=0, tls=tmp_path)
+    files = {"etcd.tls": "yes", "etcd.ca_file": f"{tmp_path}/ca.pem", "etcd.cert_file": f"{tmp_path}/client.pem",
+             "etcd.key_file": f"{tmp_path}/client.key"}
+    node = c.add("a", options=files)
+    node.call("REGISTER", "web", "10.0.0.1", 80)
+    assert node.ask("web.service.local", "A") == ["10.0.0.1"]
+    wrong = Server(options={"store.type": "etcd", **files, "etcd.cert_file": f"{tmp_path}/names"})
+    done = subprocess.run([*wrong.command, "-t"], capture_output=True, text=True, check=False)
+    wrong.clean()
+    assert done.returncode == 1 and f"{tmp_path}/names" in done.stderr, done.stderr
+
+
+def test_a_node_reads_its_configuration_again(cluster):
+    c = cluster(nodes=0)
+    node = c.add("a", config="[dns]\nttl = 7\n")
+    node.call("REGISTER", "web", "10.0.0.1", 80)
+    assert node.query("web.service.local").answer[0].ttl == 7
+    node.write("rollcalld.conf", "[dns]\nttl = 9\n[etcd]\nsession = 30s\n")
+    node.signal(signal.SIGHUP)
+    node.wait_log("event=reloaded")
+    assert "options=etcd.session" in node.wait_log("event=restart_needed")[0]
+    assert node.query("web.service.local").answer[0].ttl == 9

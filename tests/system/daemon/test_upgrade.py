@@ -1,0 +1,199 @@
+"""`rollcalld --replace`: another process takes a running server's place, and nobody notices."""
+
+import json
+import socket
+import threading
+import urllib.request
+
+import pytest
+import redis
+
+from event_stream import EventStream
+from http_target import HttpTarget
+from listing import ids, instance, pairs, state
+from ports import free_port
+from resp_client import RespClient
+from steady_load import SteadyLoad
+from upgrade import NAME, STORES, addresses
+from upstream import ADDRESS, Upstream, silent
+from waiting import PATIENCE_S, wait_until
+
+
+def replaced_under_load(s):
+    s.call("REGISTER", "web", "10.0.0.1", 80, "TTL", 0)
+    wait_until(lambda: s.ask(NAME, "A"), what="there is somebody to ask for")
+    with SteadyLoad(s, NAME) as load:
+        pids = [s.pid]
+        for _ in range(3):
+            s.replace()
+            pids.append(s.pid)
+            load.more(1000)
+    print(f"{load.questions} questions and {load.calls} calls in {load.seconds:.1f} s, "
+          f"{sum(map(len, load.acknowledged.values()))} registrations, {load.connections} connections")
+    assert len(set(pids)) == 4
+    assert (load.lost, load.wrong, load.lost_calls, load.errors) == (0, 0, [], [])
+    assert load.connections > 4, "nobody had to connect again: was anything replaced?"
+    for service, acknowledged in load.acknowledged.items():
+        assert set(acknowledged) <= ids(s, service)
+
+
+@pytest.mark.parametrize("store", STORES)
+def test_three_times_under_load(server, store):
+    replaced_under_load(server(options=STORES[store], **addresses()))
+
+
+def test_a_node_under_load(cluster):
+    c = cluster(nodes=1)
+    replaced_under_load(c.add("n9", **addresses()))
+
+
+@pytest.mark.parametrize("store", STORES)
+def test_all_is_as_it_was(server, store):
+    s = server(options=STORES[store], **addresses())
+    s.call("REGISTER", "web", "10.0.0.2", 81, "ID", "b", "TAG", "v2", "META", "zone", "z1", "TTL", 0)
+    s.call("REGISTER", "web", "10.0.0.1", 80, "ID", "a", "TTL", "1h", "CHECK", "ttl 1h")
+    s.call("REPORT", "web", "a", "PASSING")
+    s.call("REGISTER", "web", "10.0.0.3", 80, "ID", "gone")
+    s.call("DEREGISTER", "web", "gone", "HOLD", "1h")
+    s.call("DRAIN", "web", "b")
+    s.call("REGISTER", "db", "10.0.0.4", 80, "ID", "a", "CHECK", "ttl 1h")
+    s.call("REPORT", "db", "a", "PASSING")
+    s.call("REPORT", "db", "a", "CRITICAL", "disk")
+    s.call("SILENCE", "db-*", "2h", "a move")
+    events = s.call("EVENTS")
+    before, registry = s.call("LIST", "web"), s.redis().info("store")["registry_id"]
+    s.replace()
+    after = s.call("LIST", "web")
+    assert [pairs(i)["id"] for i in after] == [pairs(i)["id"] for i in before]
+    assert state(s, "web", "a") == "passing" and state(s, "web", "b") == state_of(before, "b")
+    with pytest.raises(redis.ResponseError, match="is held for"):
+        s.call("REGISTER", "web", "10.0.0.3", 80, "ID", "gone")
+    assert s.redis().info("store")["registry_id"] == registry
+    assert [pairs(e)["event"] for e in events] == ["critical", "empty"] and s.call("EVENTS") == events
+    assert [(pairs(x)["service"], pairs(x)["note"]) for x in s.call("SILENCE")] == [("db-*", "a move")]
+    assert s.ask(NAME, "A") == ["10.0.0.1"]
+
+
+@pytest.mark.parametrize("store", STORES)
+def test_leases_go_on(server, store):
+    """And those of a session have its grace, whose connection ends."""
+    s = server(options={"registry.session_grace": "1m", **STORES[store]}, **addresses())
+
+    def left(id):
+        return instance(s, "web", id)["left"]
+
+    with RespClient((s.registry_host, s.registry_port)) as client:
+        client.call("REGISTER", "web", "10.0.0.1", 80, "ID", "mine", "TTL", "1h", "SESSION")
+        client.call("REGISTER", "web", "10.0.0.1", 81, "ID", "late", "TTL", "1m")
+        client.call("REGISTER", "web", "10.0.0.1", 82, "ID", "a", "TTL", "1h")
+        wait_until(lambda: left("a") <= 3598, what="some of it is over")
+        s.replace()
+    assert 3000 < left("a") <= 3598 and left("mine") <= 60 and 0 < left("late") <= 60
+    s.call("RENEW", "web", "a")
+    assert left("a") > 3598
+
+
+@pytest.mark.parametrize("store", STORES)
+def test_what_files_define_is_answered_at_once(server, tmp_path, store):
+    """Though no check has passed in the new process, and this one never will again."""
+    with HttpTarget() as target:
+        (tmp_path / "web.json").write_text(json.dumps({"services": {"web": [
+            {"address": "127.0.0.1", "port": target.port, "check": f"http://:{target.port}/ interval=1h"}]}}))
+        s = server(options={"registry.services_dir": str(tmp_path), **STORES[store]}, **addresses())
+        wait_until(lambda: s.ask(NAME, "A") == ["127.0.0.1"], what="it passes")
+        target.status = 500
+        s.replace()
+        assert s.ask(NAME, "A") == ["127.0.0.1"]
+
+
+def knows_names_of_hosts(s, upstream):
+    """Before it can have looked one up, and though nobody could tell."""
+    s.call("REGISTER", "db", "db.example", 5432, "TTL", "1h")
+    wait_until(lambda: s.ask("db.service.local") == [ADDRESS], what="the name is resolved")
+    upstream.behave = silent
+    s.replace()
+    assert s.ask("db.service.local") == [ADDRESS]
+
+
+@pytest.mark.parametrize("store", STORES)
+def test_names_of_hosts_are_known_at_once(server, store):
+    with Upstream() as u:
+        knows_names_of_hosts(server(options={"forward.upstreams": u.address, **STORES[store]}, **addresses()), u)
+
+
+def test_a_node_knows_names_of_hosts_at_once(cluster):
+    with Upstream() as u:
+        knows_names_of_hosts(cluster(nodes=1, options={"forward.upstreams": u.address}).add("n9", **addresses()), u)
+
+
+def state_of(listing, id):
+    return next(p["state"] for p in map(pairs, listing) if p["id"] == id)
+
+
+def test_who_waits_is_answered(server):
+    """A watch over HTTP ends with what there is, an event stream ends, and a connection is closed: all know what to do then."""
+    s = server(**addresses())
+    s.call("REGISTER", "web", "10.0.0.1", 80, "TTL", 0)
+    url = f"http://{s.http}/v1/health/service/web"
+    with urllib.request.urlopen(url, timeout=PATIENCE_S) as now:
+        index = now.headers["X-Consul-Index"]
+    replies = []
+
+    def watch():
+        with urllib.request.urlopen(f"{url}?index={index}&wait=10m", timeout=PATIENCE_S) as reply:
+            replies.append((reply.status, len(json.load(reply))))
+
+    watcher = threading.Thread(target=watch)
+    watcher.start()
+    events = EventStream(s)
+    assert events.until_live() == ["reset", ("present", "web", "10-0-0-1-80", "none", "passing")]
+    with socket.create_connection((s.registry_host, s.registry_port), PATIENCE_S) as idle:
+        wait_until(lambda: s.redis().info("http")["http_waiting"] > 0, what="somebody waits")
+        s.replace()
+        assert (events.reply.read(), idle.recv(1)) == (b"", b"")
+    events.close()
+    watcher.join(PATIENCE_S)
+    assert replies == [(200, 1)]
+
+
+def test_a_leader_leaves_its_place(cluster):
+    """Or nobody would lead until its session is over."""
+    c = cluster(nodes=0, options={"etcd.session": "1h"})
+    s = c.add("n0", **addresses())
+
+    def lease(key):
+        found = json.loads(c.etcd.ctl("get", f"/rollcall/{key}", "--write-out=json")).get("kvs")
+        return found and found[0]["lease"]
+
+    wait_until(lambda: lease("leader"), what="it leads")
+    s.replace()
+    wait_until(lambda: lease("leader") == lease("nodes/n0"), what="its successor leads")
+
+
+def test_with_other_options(server):
+    """More workers or fewer, another address, one less."""
+    s = server(options={"server.workers": 3}, **addresses())
+    s.call("REGISTER", "web", "10.0.0.1", 80, "TTL", 0)
+    more = f"127.0.0.1:{free_port()}"
+    s.replace("-o", "server.workers=1", "-o", f"dns.listen={s.ready['dns'][0]},{more}", "-o", "http.listen=")
+    assert s.ready["dns"][1] == more and s.ready["http"] == []
+    assert all(s.ask(NAME, "A") == ["10.0.0.1"] for _ in range(30))  # from 30 ports: each of the three sockets is read
+    s.replace("-o", "server.workers=4")
+    assert all(s.ask(NAME, "A") == ["10.0.0.1"] for _ in range(30))
+    assert s.http is not None
+
+
+def test_the_service_manager_knows(server, tmp_path):
+    """The main process is another one, and neither start nor end of the service is told. A successor is not told where it listens."""
+    path = str(tmp_path / "notify")
+    with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as manager:
+        manager.bind(path)
+        manager.settimeout(PATIENCE_S)
+        s = server(env={"NOTIFY_SOCKET": path}, **addresses())
+        assert manager.recv(100) == b"READY=1"
+        s.env = {}
+        for _ in range(2):
+            s.replace()
+            assert [manager.recv(100), manager.recv(100)] == [f"MAINPID={s.pid}".encode(), b"READY=1"]
+        s.stop()
+        assert manager.recv(100) == b"STOPPING=1"

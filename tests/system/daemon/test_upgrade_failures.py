@@ -1,0 +1,206 @@
+"""Successors that fail: whatever they have asked for, the server goes on, and nothing is lost.
+
+These tests use the fake new process of upgrade.py; test_upgrade.py uses real ones."""
+
+import contextlib
+import os
+import signal
+import socket
+import sqlite3
+import subprocess
+import sys
+
+import pytest
+import redis
+
+from listing import ids
+from ports import free_port
+from rollcall_server import ServerError
+from upgrade import NAME, STORES, Successor, addresses, with_registry
+from waiting import PATIENCE_S, lasts, sometimes, wait_until
+
+
+def at_once(x):
+    """It ends before it has asked for anything."""
+
+
+def with_sockets(x):
+    x.hear_until("store ")
+
+
+def while_waiting(x):
+    x.hear_until("store ")
+    x.say("give")
+
+
+def talks_nonsense(x):
+    x.say("serving")
+    x.say("x" * 5000)
+    with_registry(x)
+    x.say("give")
+
+
+STEPS = (at_once, with_sockets, while_waiting, with_registry, talks_nonsense)
+
+
+def goes_on(s, before, number):
+    """All is there, requests and answers go on, and it can be replaced."""
+    assert s.call("REGISTER", "web", "10.0.0.2", 1000 + number, "ID", f"n{number}", "TTL", 0)[1] is not None
+    assert ids(s, "web") == before | {f"n{number}"}
+    assert s.ask(NAME, "A")
+
+
+@pytest.mark.parametrize("store", STORES)
+def test_it_ends_at_any_step(server, store):
+    s = server(options=STORES[store], **addresses())
+    s.call("REGISTER", "web", "10.0.0.1", 80, "ID", "a", "TTL", "1h")
+    for number, step in enumerate(STEPS):
+        before = ids(s, "web")
+        x = Successor(s)
+        step(x)
+        x.end()
+        s.wait_log("event=not_replaced", number + 1)
+        goes_on(s, before, number)
+    before = ids(s, "web")
+    s.replace()
+    goes_on(s, before, len(STEPS))
+    s.restart()  # and all is in the file, if there is one
+    assert len(ids(s, "web")) == (len(before) + 1 if store == "sqlite" else 0)
+
+
+def test_what_it_did_to_the_file_is_undone(server):
+    s = server(options=STORES["sqlite"], **addresses())
+    for id in ("a", "b", "held"):
+        s.call("REGISTER", "web", "10.0.0.1", 80, "ID", id, "TTL", "1h")
+    s.call("DEREGISTER", "web", "held", "HOLD", "1h")
+    x = Successor(s)
+    with_registry(x)
+    with contextlib.closing(sqlite3.connect(s.path("registry.db"))) as db, db:
+        assert db.execute("DELETE FROM instance").rowcount == 2
+        assert db.execute("DELETE FROM hold").rowcount == 1
+    x.end()
+    s.wait_log("event=not_replaced")
+    s.restart()
+    assert ids(s, "web") == {"a", "b"}
+    with pytest.raises(redis.ResponseError, match="is held for"):
+        s.call("REGISTER", "web", "10.0.0.1", 80, "ID", "held")
+
+
+def test_names_are_answered_and_no_lease_ends_meanwhile(server):
+    s = server(**addresses())
+
+    def has_lasted():
+        """a lease of two seconds is there after three"""
+        s.call("REGISTER", "web", "10.0.0.1", 80, "ID", "a", "TTL", "2s")
+        x = Successor(s)
+        with_registry(x)
+        is_answered = lasts(lambda: s.ask(NAME, "A") == ["10.0.0.1"], 3)
+        x.end()
+        return is_answered and s.cli("renew", "web", "a", check=False).returncode == 0 and s.ask(NAME, "A") == ["10.0.0.1"]
+
+    sometimes(has_lasted)
+
+
+def test_a_node_takes_its_name_back(cluster):
+    """The successor had it already."""
+    c = cluster(nodes=1)
+    s = c.add("n9", **addresses())
+    s.call("REGISTER", "web", "10.0.0.1", 80, "ID", "a", "TTL", "1h")
+    x = Successor(s)
+    with_registry(x)
+    twin = c.add("n9")
+    assert ids(twin, "web") == {"a"}
+    twin.kill()
+    x.end()
+    s.wait_log("event=not_replaced")
+    wait_until(lambda: "UNAVAILABLE" not in s.cli("renew", "web", "a", check=False).stderr, what="it is a node again")
+    goes_on(s, {"a"}, 0)
+    c.wait_answer("web", ["10.0.0.1", "10.0.0.2"], nodes=[c[0], s])
+
+
+@pytest.mark.parametrize("args, text", [
+    (["-o", "dns.ttl=never"], "never"),
+    (["-o", "store.type=sqlite", "-o", "store.path={folder}/other.db"], "[store] is not that of the running server (memory"),
+    (["-o", "http.listen=192.0.2.1:80"], "192.0.2.1:80"),
+    (["-o", "http.tls_listen=127.0.0.1:0", "-o", "http.tls_cert=/none", "-o", "http.tls_key=/none"], "/none"),
+])
+def test_a_wrong_configuration(server, args, text):
+    s = server(**addresses())
+    s.call("REGISTER", "web", "10.0.0.1", 80, "ID", "a", "TTL", 0)
+    with pytest.raises(ServerError) as error:
+        s.replace(*(a.replace("{folder}", s.folder) for a in args))
+    assert text in str(error.value)
+    goes_on(s, {"a"}, 0)
+
+
+def test_there_is_none(server):
+    s = server(**addresses())
+    with pytest.raises(ServerError, match="there is no server on .* to replace; start without --replace"):
+        s.replace("-o", f"dns.listen=127.0.0.1:{free_port()}")
+
+
+def test_another_format(server):
+    """The running server is the one that a test plays."""
+    s = server(**addresses())
+    other = f"127.0.0.1:{free_port()}"
+    with socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET) as listener:
+        listener.bind(f"\0rollcalld/{other}")
+        listener.listen(1)
+        listener.settimeout(PATIENCE_S)
+        done = subprocess.Popen([*s.command, "--replace", "-o", f"dns.listen={other}"], stderr=subprocess.PIPE, text=True)
+        with listener.accept()[0] as old:
+            old.send(b"rollcalld 99 7.0.0")
+            assert "is rollcalld 7.0.0, which cannot hand over to" in done.communicate(timeout=PATIENCE_S)[1]
+    assert done.returncode == 1
+
+
+def test_strangers_fill_the_queue(server):
+    s = server(**addresses())
+    other, waiting = f"127.0.0.1:{free_port()}", []
+    with socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET) as listener:
+        listener.bind(f"\0rollcalld/{other}")
+        listener.listen(1)
+        with pytest.raises(BlockingIOError):
+            while True:
+                waiting.append(socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET | socket.SOCK_NONBLOCK))
+                waiting[-1].connect(listener.getsockname())
+        done = subprocess.run([*s.command, "--replace", "-o", f"dns.listen={other}"], capture_output=True, text=True, timeout=PATIENCE_S)
+    for one in waiting:
+        one.close()
+    assert done.returncode == 1 and "it does not answer" in done.stderr
+
+
+def test_who_ends_the_server_ends_both(server):
+    """Once the successor has the registry it would go on by itself."""
+    s = server(**addresses())
+    code = """import sys
+from upgrade import Successor, with_registry
+class Ready:
+    ready = {"dns": sys.argv[1:]}
+x = Successor(Ready)
+with_registry(x)
+print("ready", flush=True)
+x.hear()"""
+    with subprocess.Popen([sys.executable, "-c", code, s.ready["dns"][0]], stdout=subprocess.PIPE, text=True,
+                          env={**os.environ, "PYTHONPATH": os.pathsep.join(sys.path)}) as successor:
+        assert successor.stdout.readline() == "ready\n"
+        s.stop()
+        assert successor.wait(PATIENCE_S) == -signal.SIGTERM
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="only root can be somebody else")
+def test_only_its_own_user_may(open_program, server):
+    s = server(options={"server.user": "daemon"}, **addresses())
+    code = f"""import socket
+s = socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET)
+s.connect("\\0rollcalld/{s.ready['dns'][0]}")
+try:
+    print(s.recv(100))
+except ConnectionError:
+    print(b"")"""
+    for user, heard in ((65534, "b''"), ("daemon", "b'rollcalld ")):
+        done = subprocess.run([sys.executable, "-c", code], user=user, capture_output=True, text=True, timeout=PATIENCE_S)
+        assert done.stdout.startswith(heard), done
+    done = subprocess.run([*s.command, "--replace"], user=65534, capture_output=True, text=True, timeout=PATIENCE_S)
+    assert "replace it as that user" in done.stderr, done
+    s.replace()  # by root, who becomes daemon

@@ -1,0 +1,49 @@
+"""Settings for the graceful upgrade tests, and a fake new process that a test controls step by step."""
+
+import os
+import socket
+
+from ports import free_port
+from waiting import PATIENCE_S
+
+NAME = "web.service.local"
+STORES = {"memory": {}, "sqlite": {"store.type": "sqlite", "store.path": "{folder}/registry.db"}}
+
+
+def addresses():
+    """Returns listen addresses with fixed ports, so that the new process can use the same ones."""
+    return {what: f"127.0.0.1:{free_port()}" for what in ("dns", "registry", "http")}
+
+
+class Successor:
+    """Speaks as src/daemon/upgrade/new_process.c does."""
+
+    def __init__(self, server):
+        self.socket = socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET)
+        self.socket.settimeout(PATIENCE_S)
+        self.socket.connect(f"\0rollcalld/{server.ready['dns'][0]}")
+        self.fds = []
+
+    def hear(self):
+        text, fds, _, _ = socket.recv_fds(self.socket, 8192, 64)
+        self.fds += fds
+        return text.decode()
+
+    def hear_until(self, word):
+        while not (text := self.hear()).startswith(word):
+            assert text, f"the end, before {word}"
+        return text
+
+    def say(self, text):
+        self.socket.send(text.encode())
+
+    def end(self):
+        self.socket.close()
+        for fd in self.fds:
+            os.close(fd)
+
+
+def with_registry(x):
+    x.hear_until("store ")
+    x.say("give")
+    x.hear_until("given ")

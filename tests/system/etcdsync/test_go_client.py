@@ -1,0 +1,82 @@
+"""Programs on etcd's own client for Go, as tutorials write them, are found by DNS without a change, and find there who registers
+here."""
+
+import json
+import os
+import shutil
+import subprocess
+
+import pytest
+
+import etcd_server
+from http_client import register
+from waiting import wait_until
+
+pytestmark = [pytest.mark.xdist_group("registrar"), pytest.mark.about_others,
+              pytest.mark.seconds(900)]  # the client alone is 70 seconds of compiling
+GO = "/usr/share/gocode"
+if shutil.which("go") is None or not os.path.isdir(f"{GO}/src/go.etcd.io/etcd/clientv3"):
+    pytest.skip("apt-get install golang-go golang-etcd-server-dev", allow_module_level=True)
+
+
+@pytest.fixture(scope="module")
+def program(tmp_path_factory):
+    folder = tmp_path_factory.mktemp("registrar")
+    env = {**os.environ, "GO111MODULE": "off", "GOPATH": GO, "GOCACHE": os.environ.get("GOCACHE", str(folder / "cache"))}
+    source = os.path.join(os.path.dirname(__file__), "registrar.go")
+    subprocess.run(["go", "build", "-o", folder / "registrar", source], env=env, check=True)
+    return folder / "registrar"
+
+
+@pytest.fixture
+def registrar(program, tmp_path):
+    """Runs tests/system/etcdsync/registrar.go; gives its process and the lines that it has printed."""
+    running = []
+
+    def run(*args):
+        output = tmp_path / f"output-{len(running)}"
+        with open(output, "w", encoding="utf-8") as out:
+            running.append(subprocess.Popen([program, *args], stdin=subprocess.PIPE, stdout=out))
+        return running[-1], lambda: output.read_text().splitlines()
+
+    yield run
+    for process in running:
+        process.kill()
+        process.communicate()
+
+
+def test_tutorials_work_unchanged(server, registrar):
+    with etcd_server.Etcd() as etcd:
+        s = server(options={"etcd.endpoints": etcd.endpoints, "etcd.import": "plain:=user_service"})
+        _, seen = registrar(etcd.endpoints, "discover", "user_service")
+        one, _ = registrar(etcd.endpoints, "register", "user_service/a", "10.0.0.1:8080", "2")
+        two, _ = registrar(etcd.endpoints, "register", "user_service/b", "10.0.0.2:8081", "2")
+        wait_until(lambda: len(seen()) == 2, what="both to be registered")
+        wait_until(lambda: {r.port for r in s.query("user_service.service.local", "SRV").answer[0]} == {8080, 8081},
+                   what="both to be found")
+        one.kill()
+        wait_until(lambda: s.ask("user_service.service.local", "A") == ["10.0.0.2"], what="the dead one to go with its lease")
+        assert two.poll() is None
+        assert seen()[-1] == "delete user_service/a"
+
+
+def test_they_find_who_registers_here(server, registrar, tmp_path):
+    """By each of the ways to register."""
+    with etcd_server.Etcd() as etcd:
+        file = tmp_path / "services.d" / "web.json"
+        file.parent.mkdir()
+        s = server(options={"etcd.endpoints": etcd.endpoints, "etcd.export": "plain:/svc, endpoints:services",
+                            "registry.services_dir": str(file.parent)})
+        _, seen = registrar(etcd.endpoints, "discover", "/svc/web/")
+        _, endpoints = registrar(etcd.endpoints, "endpoints", "services/web")
+        s.call("REGISTER", "web", "10.0.0.2", "80", "ID", "a")
+        assert register(s, "web", ID="b") == 200
+        file.write_text(json.dumps({"services": {"web": ["10.0.0.3:80"]}}))
+        wait_until(lambda: {line.split()[-1] for line in seen()} == {"10.0.0.1:80", "10.0.0.2:80", "10.0.0.3:80"}, what="all to be found")
+        wait_until(lambda: {line.split()[-1] for line in endpoints()} == {"10.0.0.1:80", "10.0.0.2:80", "10.0.0.3:80"},
+                   what="all to be found by etcd's own package")
+        s.call("DEREGISTER", "web", "a")
+        wait_until(lambda: seen()[-1] == "delete /svc/web/rollcall-a", what="it to go")
+        file.unlink()
+        wait_until(lambda: endpoints()[-2:] == ["delete services/web/rollcall-a", "delete services/web/rollcall-10-0-0-3-80"],
+                   what="what the file said to go")

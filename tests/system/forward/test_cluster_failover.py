@@ -1,0 +1,122 @@
+"""Several clusters with the same domain: names of the others lie inside ours, and each helps out where a service has nobody."""
+
+import json
+import subprocess
+
+import dns.rcode
+import pytest
+
+from dns_client import extended_error, flags
+from http_client import ask
+from ports import free_ports
+from rollcall_server import Server
+from waiting import wait_until
+
+DOMAIN = "service.local"
+
+
+class Clusters:
+    """Three, dc1 to dc3, each of one server, which know each other by their ports. Each asks the two others, in their order. Nobody may
+    have questions about other domains forwarded."""
+
+    def __init__(self, make):
+        self.ports = free_ports(3)
+        self.make = make
+        self.servers = [self.start(i) for i in range(3)]
+
+    def start(self, i):
+        others = [n for n in range(3) if n != i]
+        options = {"forward.allow": "192.0.2.1", "dns.failover": ",".join(f"dc{n + 1}.{DOMAIN}" for n in others)}
+        for n in others:
+            options[f"forward dc{n + 1}.{DOMAIN}.upstreams"] = f"127.0.0.1:{self.ports[n]}"
+            options[f"forward dc{n + 1}.{DOMAIN}.as"] = DOMAIN
+        return self.make(dns=f"127.0.0.1:{self.ports[i]}", options=options)
+
+
+@pytest.fixture
+def clusters(server):
+    return Clusters(server)
+
+
+def reason(answer):
+    return [o.text for o in answer.options if o.otype == 15][-1]
+
+
+def test_a_service_is_found_where_it_is(clusters):
+    dc1, dc2, dc3 = clusters.servers
+    dc2.call("REGISTER", "web", "10.2.0.1", 80, "ID", "a2")
+    dc3.call("REGISTER", "web", "10.3.0.1", 80, "ID", "a3", "TAG", "v1")
+    # a part of our domain
+    assert dc1.ask("web.dc2.service.local") == ["10.2.0.1"] and dc1.ask("web.dc3.service.local") == ["10.3.0.1"]
+    # nobody here: in order, under the name that was asked for
+    answer = dc1.query("wEb.service.local", use_edns=0)
+    assert [str(r) for r in answer.answer] == ["wEb.service.local. 5 IN A 10.2.0.1"]
+    assert reason(answer) == "nobody here: answered by dc2.service.local" and "ra" not in flags(answer)
+    # a name that has addresses there is never denied, whatever is asked for
+    answer = dc1.query("web.service.local", "AAAA", use_edns=0)
+    assert answer.rcode() == dns.rcode.NOERROR and not answer.answer
+    assert reason(answer) == "nobody here: answered by dc2.service.local"
+    assert dc1.query("web.service.local", "HTTPS").rcode() == dns.rcode.NOERROR
+    assert dc1.ask("v1.web.service.local") == []  # a tag of a service that is not known here
+    assert dc1.dns.dig("+short", "SRV", "_web._tcp.service.local") == "0 1 80 a2.web.dc2.service.local.\n"
+    assert dc1.ask("a2.web.dc2.service.local", tcp=True) == ["10.2.0.1"]
+    # somebody is back here
+    dc1.call("REGISTER", "web", "10.1.0.1", 80, "ID", "a1")
+    assert dc1.ask("web.service.local") == ["10.1.0.1"]
+    dc1.call("DRAIN", "web", "a1")
+    assert dc1.ask("web.service.local") == ["10.2.0.1"]
+    assert dc1.ask("v1.web.service.local", tcp=True) == ["10.3.0.1"]
+    # the name of a cluster is no service's
+    with pytest.raises(Exception, match="domain of another cluster"):
+        dc1.call("REGISTER", "dc2", "10.1.0.1", 80)
+
+
+def test_a_query_over_http_says_who_is_asked(clusters):
+    """It cannot ask them itself, and must not wait for what nobody builds."""
+    dc1 = clusters.servers[0]
+    dc1.call("REGISTER", "web", "10.1.0.1", 80, "ID", "a1")
+    dc1.call("DRAIN", "web", "a1")
+    for name, status, reason in (("web", "NOERROR", "a1 is left out: it is draining."), ("nobody", "NXDOMAIN", "No instance is registered")):
+        reply = json.loads(ask(dc1, "GET", f"/v1/query?name={name}.{DOMAIN}")[2])
+        assert (reply["status"], reply["answers"]) == (status, 0) and reason in " ".join(reply["why"])
+        assert reply["why"][-1] == "Other clusters are asked, and clients get what these have."
+    assert ask(dc1, "GET", f"/v1/query?name=web.dc2.{DOMAIN}")[::2] == (
+        404, "this name is in the domain of another cluster, which answers it over DNS only")
+
+
+def test_clusters_that_name_each_other_ask_once(clusters):
+    dc1, dc2, dc3 = clusters.servers
+    answer = dc1.query("web.service.local", use_edns=0)
+    assert answer.rcode() == dns.rcode.NXDOMAIN and not answer.answer
+    assert reason(answer) == "nobody there either: dc2.service.local dc3.service.local"
+    for other in (dc2, dc3):
+        info = other.call("INFO", "forward")
+        assert int(info["failovers"]) == 0 and int(info["sent"]) == 0
+
+
+def test_clusters_that_are_gone_are_not_waited_for(clusters):
+    dc1, dc2, dc3 = clusters.servers
+    dc1.call("REGISTER", "web", "10.1.0.1", 80, "ID", "a1")
+    dc1.call("DRAIN", "web", "a1")
+    dc2.stop()
+    dc3.stop()
+    answer = dc1.query("web.service.local", use_edns=0)
+    assert answer.rcode() == dns.rcode.NOERROR and not answer.answer and answer.authority
+    assert extended_error(answer)[1] == "1 registered, 0 served"
+    assert reason(answer) == "nobody there either: dc2.service.local (no answer) dc3.service.local (no answer)"
+    clusters.start(1).call("REGISTER", "web", "10.2.0.1", 80)
+    wait_until(lambda: dc1.ask("web.service.local") == ["10.2.0.1"])
+
+
+def test_no_name_of_ours_is_in_a_clusters_part():
+    s = Server(options={"dns.domain": f"{DOMAIN},example.org", "dns.zone_file": "{folder}/ours,{folder}/other", "store.type": "memory",
+                        f"forward dc2.{DOMAIN}.upstreams": "192.0.2.1"})
+    try:
+        s.write("ours", "www IN A 192.0.2.1\n")
+        s.write("other", "www.dc2 IN A 192.0.2.1\n")
+        assert subprocess.run([*s.command, "-t"], capture_output=True, check=False).returncode == 0
+        s.write("ours", "www.dc2 IN A 192.0.2.1\n")
+        done = subprocess.run([*s.command, "-t"], capture_output=True, text=True, check=False)
+        assert done.returncode == 1 and f"www.dc2.{DOMAIN}. in {s.path('ours')}" in done.stderr
+    finally:
+        s.clean()

@@ -1,0 +1,66 @@
+"""grpc checks against a real server of gRPC."""
+
+import subprocess
+
+import pytest
+
+pytest.importorskip("grpc", reason="apt-get install python3-grpcio")
+
+from grpc_health import NOT_SERVING, SERVING, HealthTarget  # noqa: E402
+from listing import check, state  # noqa: E402
+from waiting import wait_until  # noqa: E402
+
+
+def probed(s, port, spec, expected, id="a"):
+    s.call("REGISTER", "web", "127.0.0.1", port, "ID", id, "TTL", "0", "CHECK", f"{spec} timeout=20s")
+    wait_until(lambda: state(s, "web", id) != "starting", what=f"the first result of {spec}")
+    assert check(s, "web", id) == expected
+
+
+def test_states_of_services(server):
+    s = server()
+    with HealthTarget({"": SERVING, "shop.Cart": SERVING, "shop.Pay": NOT_SERVING}) as t:
+        probed(s, t.port, "grpc:// interval=1h", ("passing", "SERVING"), "whole")
+        probed(s, t.port, "grpc:///shop.Cart interval=1h", ("passing", "SERVING"), "cart")
+        probed(s, t.port, "grpc:///shop.Pay interval=1h", ("critical", "NOT_SERVING"), "pay")
+        probed(s, t.port, "grpc:///shop.Gone interval=1h", ("critical", 'the server knows no service "shop.Gone"'), "gone")
+
+
+def test_it_goes_and_comes_back(server):
+    s = server()
+    with HealthTarget() as t:
+        probed(s, t.port, "grpc:// interval=100ms", ("passing", "SERVING"))
+        t.services[""] = NOT_SERVING
+        wait_until(lambda: s.ask("web.service.local") == [], what="it left DNS")
+        t.services[""] = SERVING
+        wait_until(lambda: s.ask("web.service.local") == ["127.0.0.1"], what="it came back")
+    wait_until(lambda: state(s, "web", "a") == "critical", what="the server is gone")
+    assert check(s, "web", "a") == ("critical", "connection refused")
+
+
+def test_servers_that_know_no_health(server):
+    s = server()
+    with HealthTarget(has_health=False) as t:
+        probed(s, t.port, "grpc:// interval=1h", ("critical", "the server has no grpc.health.v1"))
+
+
+def test_tls(server, tmp_path):
+    files = str(tmp_path / "cert.pem"), str(tmp_path / "key.pem")
+    subprocess.run(["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-days", "2",
+                    "-subj", "/CN=test", "-addext", "subjectAltName=IP:127.0.0.1", "-keyout", files[1], "-out", files[0]],
+                   check=True, capture_output=True)
+    with HealthTarget(certificate=files) as t:
+        s = server(options={"health.ca_file": files[0]})
+        probed(s, t.port, "grpcs:// interval=1h", ("passing", "SERVING"))
+        s = server()
+        probed(s, t.port, "grpcs:// interval=1h", ("critical", "its certificate: self-signed certificate"))
+        probed(s, t.port, "grpcs:// interval=1h insecure=yes", ("passing", "SERVING"), "b")
+
+
+def test_a_service_file_in_the_words_of_consul(server, tmp_path):
+    with HealthTarget({"shop.Cart": SERVING}) as t:
+        (tmp_path / "shop.json").write_text(
+            '{"service": {"name": "shop", "address": "127.0.0.1", "port": %d,'
+            ' "check": {"grpc": "127.0.0.1:%d/shop.Cart", "interval": "1h"}}}' % (t.port, t.port))
+        s = server(options={"registry.services_dir": str(tmp_path)})
+        wait_until(lambda: s.ask("shop.service.local") == ["127.0.0.1"])

@@ -1,0 +1,170 @@
+"""Metrics, readiness, and the registry in the forms in which Prometheus and Envoy ask for it."""
+
+import json
+import os
+import re
+import shutil
+import signal
+import subprocess
+import urllib.request
+
+import pytest
+
+from http_client import ask, metrics
+from source_tree import source_path
+from waiting import PATIENCE_S, wait_until
+
+
+def test_metrics_count_what_happens(server):
+    s = server()
+    s.call("REGISTER", "web", "10.0.0.5", 80, "ID", "a")
+    s.call("REGISTER", "db", "10.0.0.6", 5432, "ID", "b", "CHECK", "ttl 1h")
+    s.call("RENEW", "db", "b")
+    for name, kind, tcp in (("db", "A", False), ("web", "SRV", False), ("none", "A", False), ("web", "SRV", True), ("web", "TYPE99", False)):
+        s.query(s.name(name), kind, tcp=tcp)
+    s.call("REGISTER", "web", "10.0.0.5", 80, "ID", "a", "TTL", "1s")
+    wait_until(lambda: metrics(s)["rollcall_leases_expired_total"] == 1)
+    found = metrics(s)
+    expected = {
+        'rollcall_dns_queries_total{transport="udp",type="A"}': 2, 'rollcall_dns_queries_total{transport="udp",type="SRV"}': 1,
+        'rollcall_dns_queries_total{transport="tcp",type="SRV"}': 1, 'rollcall_dns_queries_total{transport="udp",type="other"}': 1,
+        'rollcall_dns_responses_total{rcode="NXDOMAIN"}': 1, 'rollcall_dns_responses_total{rcode="NOERROR"}': 4,
+        'rollcall_instances{state="starting"}': 1, 'rollcall_instances{state="passing"}': 0, "rollcall_leases_renewed_total": 1,
+        "rollcall_registrations_total": 3, "rollcall_ready": 1, "rollcall_clients": 1,
+    }
+    assert {name: found.get(name) for name in expected} == expected
+    assert found['rollcall_turn_seconds_bucket{le="+Inf"}'] == found["rollcall_turn_seconds_count"] > 0
+    assert found["process_resident_memory_bytes"] > 1e6
+    assert not any(name.startswith("rollcall_cluster") for name in found)
+
+
+def test_ready_while_the_answers_are_current(server):
+    s = server()
+    assert ask(s, "GET", "/healthz")[::2] == (200, "ok\n")
+    assert ask(s, "GET", "/readyz")[::2] == (200, "ready\n")
+
+
+# ── Prometheus ──
+
+def test_targets_for_prometheus(server):
+    s = server()
+    s.call("REGISTER", "web", "10.0.0.5", 80, "ID", "a", "TAG", "v1", "TAG", "blue", "META", "rack-no", "7", "PORT", "metrics", 9100,
+           "REGION", "eu")
+    s.call("REGISTER", "web", "2001:db8::1", 80, "ID", "b", "CHECK", "ttl 1h")
+    s.call("REGISTER", "db", "10.0.0.6", 5432, "ID", "c")
+    label = "__meta_rollcall_"
+    a = {"targets": ["10.0.0.5:80"], "labels": {"service": "web", f"{label}id": "a", f"{label}state": "passing",
+                                                f"{label}region": "eu",
+                                                f"{label}tags": ",v1,blue,", f"{label}metadata_rack_no": "7"}}
+    b = {"targets": ["[2001:db8::1]:80"], "labels": {"service": "web", f"{label}id": "b", f"{label}state": "starting"}}
+    status, headers, text = ask(s, "GET", "/v1/prometheus/web")
+    assert (status, headers["content-type"], json.loads(text)) == (200, "application/json", [a, b])
+    assert json.loads(ask(s, "GET", "/v1/prometheus/web?port=metrics")[2]) == [{**a, "targets": ["10.0.0.5:9100"]}]
+    assert json.loads(ask(s, "GET", "/v1/prometheus/web?tag=blue")[2]) == [a]
+    assert [t["targets"] for t in json.loads(ask(s, "GET", "/v1/prometheus")[2])] == [["10.0.0.5:80"], ["[2001:db8::1]:80"],
+                                                                                      ["10.0.0.6:5432"]]
+    assert json.loads(ask(s, "GET", "/v1/prometheus/nobody")[2]) == []
+
+
+def unpacked_prometheus():
+    """Debian's package starts a server when it is installed, so it is only unpacked."""
+    tools = os.environ.get("ROLLCALL_TEST_TOOLS")
+    found = shutil.which("prometheus", path=f"{tools}/usr/bin" if tools else None)
+    if found is None:
+        pytest.skip("no prometheus; contrib/test unpacks Debian's package and sets ROLLCALL_TEST_TOOLS")
+    return found
+
+
+def test_prometheus_finds_and_scrapes(server, tmp_path):
+    s = server()
+    program = unpacked_prometheus()
+    host, port = s.http.rsplit(":", 1)
+    s.call("REGISTER", "rollcall", host, port, "ID", "self", "TAG", "dns")
+    (tmp_path / "prometheus.yml").write_text(f"""
+scrape_configs:
+  - job_name: registered
+    scrape_interval: 1s
+    scrape_timeout: 1s
+    http_sd_configs: [{{url: "http://{s.http}/v1/prometheus", refresh_interval: 200ms}}]
+    relabel_configs: [{{source_labels: [__meta_rollcall_id], target_label: id}}]
+""")
+    with open(tmp_path / "log", "w+b") as log:
+        running = subprocess.Popen([program, f"--config.file={tmp_path}/prometheus.yml", f"--storage.tsdb.path={tmp_path}/data",
+                                    "--web.listen-address=127.0.0.1:0"], stdout=log, stderr=log)
+        try:
+            def listening():
+                return re.search(r"Listening on\W+address=(127\.0\.0\.1:\d+)", (tmp_path / "log").read_text())
+            address = wait_until(listening)[1]
+            wait_until(lambda: "ready to receive web requests" in (tmp_path / "log").read_text())
+
+            def ask_prometheus(query):
+                url = f"http://{address}/api/v1/query?query={query}"
+                with urllib.request.urlopen(url, timeout=PATIENCE_S) as reply:
+                    return json.load(reply)["data"]["result"]
+            found = wait_until(lambda: ask_prometheus("rollcall_instances%7Bstate=%22passing%22%7D"))
+            assert found[0]["metric"]["id"] == "self" and found[0]["metric"]["service"] == "rollcall"
+            assert found[0]["value"][1] == "1"
+        finally:
+            running.send_signal(signal.SIGTERM)
+            running.wait(20)
+
+
+# ── Envoy ──
+
+def discover(s, names, version=""):
+    body = {"version_info": version, "node": {"id": "e1", "cluster": "edge"}, "resource_names": names,
+            "type_url": "type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment"}
+    status, _, text = ask(s, "POST", "/v3/discovery:endpoints", json.dumps(body))
+    return status, json.loads(text) if status == 200 else text
+
+
+def test_envoy_discovers_endpoints(server):
+    s = server()
+    s.call("REGISTER", "web", "10.0.0.5", 80, "ID", "a", "WEIGHT", 3)
+    s.call("REGISTER", "web", "10.0.0.6", 80, "ID", "b", "PRIORITY", 10, "CHECK", "ttl 1h")
+    s.call("REPORT", "web", "b", "CRITICAL")
+    status, reply = discover(s, ["web", "nobody"])
+    assert status == 200 and reply["type_url"].endswith("v3.ClusterLoadAssignment")
+    web, nobody = reply["resources"]
+    assert web["@type"] == reply["type_url"] and web["cluster_name"] == "web"
+    assert [(e["priority"], [(i["endpoint"]["address"]["socket_address"], i["health_status"], i["load_balancing_weight"])
+                             for i in e["lb_endpoints"]]) for e in web["endpoints"]] == [
+        (0, [({"address": "10.0.0.5", "port_value": 80}, "HEALTHY", 3)]),
+        (1, [({"address": "10.0.0.6", "port_value": 80}, "UNHEALTHY", 1)])]
+    assert (nobody["cluster_name"], nobody["endpoints"]) == ("nobody", [])
+    assert discover(s, ["web", "nobody"], reply["version_info"])[0] == 304
+    assert discover(s, ["web"], reply["version_info"])[0] == 200  # another question
+    s.call("DRAIN", "web", "a")
+    status, reply = discover(s, ["web", "nobody"], reply["version_info"])
+    assert reply["resources"][0]["endpoints"][0]["lb_endpoints"][0]["health_status"] == "DRAINING"
+    assert discover(s, ["web", "nobody", "WEB"])[0] == 400  # or a small request could ask for gigabytes
+    assert discover(s, [])[0] == 400 and ask(s, "POST", "/v3/discovery:endpoints", "{")[0] == 400
+
+
+def test_a_query_over_http_is_answered_as_in_dns(server):
+    s = server(options={"dns.on_empty": "nodata"})
+    s.call("REGISTER", "my_web", "10.0.0.5", 80, "ID", "a", "TAG", "v1", "CHECK", "ttl 1h")
+
+    def query(name, kind):
+        reply = json.loads(ask(s, "GET", f"/v1/query?name={name}&type={kind}")[2])
+        return reply["status"], reply["answers"], reply["why"], reply["extended_error"]
+    assert query("my-web.service.local", "A") == (
+        "NOERROR", 0, ["1 instance of my_web, 0 of them in the answers.", "a is left out: it is starting.",
+                       "So there is no record of this type."], "14 (1 starting)")
+    s.call("REPORT", "my_web", "a", "PASSING")
+    assert query("MY_web.service.local.", "a")[:3] == ("NOERROR", 1, ["1 instance of my_web, 1 of them in the answers."])
+    assert query("v1.my-web.service.local", "SRV")[2] == ["1 instance of my_web with v1, 1 of them in the answers."]
+    assert query("a.my-web.service.local", "TXT")[2][0].startswith("This is the instance a of my_web")
+    assert query("example.org", "A")[::2] == ("REFUSED", ["The name is in none of the domains of this server."])
+    assert query("ns.service.local", "A")[2] == ["The name is a static one."]
+    assert ask(s, "GET", "/v1/query?name=a&type=B")[0] == 400 and ask(s, "GET", "/v1/query?name=a..b")[0] == 400
+
+
+def test_the_dashboard_asks_for_what_there_is(server):
+    with open(source_path("contrib/grafana.json"), encoding="utf-8") as f:
+        text = f.read()
+    json.loads(text)
+    asked = set(re.findall(r"\b((?:rollcall|process)_\w+)", text))
+    told = set(re.findall(r"# HELP (\w+)", ask(server(), "GET", "/metrics")[2]))
+    told |= {"rollcall_turn_seconds_bucket", "rollcall_cluster_age_seconds"}
+    assert len(asked) > 20 and asked <= told, asked - told

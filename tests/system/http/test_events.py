@@ -1,0 +1,134 @@
+"""GET /v1/events: snapshots, changes, resumption, and what thousands of readers cost."""
+
+import socket
+import time
+
+from event_stream import EventStream, brief
+from http_client import TOKENS, ask, count
+from memory import MEASURED, resident_kb, room_kb
+from waiting import PATIENCE_S, sometimes, wait_until
+
+
+def test_a_stream_begins_with_what_is_there(server):
+    s = server()
+    s.call("REGISTER", "web", "10.0.0.5", 80, "ID", "a")
+    s.call("REGISTER", "db", "10.0.0.6", 5432, "ID", "b")
+    stream = EventStream(s)
+    assert stream.until_live() == ["reset", ("present", "web", "a", "none", "passing"), ("present", "db", "b", "none", "passing")]
+    s.call("REGISTER", "web", "10.0.0.7", 80, "ID", "c")
+    event, data = stream.next()
+    assert event == "change" and stream.id == data["revision"]
+    assert {k: data[k] for k in ("kind", "service", "id", "old", "new", "address", "port", "registered", "served", "states")} == {
+        "kind": "registered", "service": "web", "id": "c", "old": "none", "new": "passing", "address": "10.0.0.7", "port": 80,
+        "registered": 2, "served": 2, "states": {"passing": 2}}
+    s.call("DEREGISTER", "web", "c")
+    assert brief(stream.next()) == ("change", "web", "c", "passing", "none")
+
+
+def test_a_stream_goes_on_where_it_was(server):
+    s = server(options={"registry.history": 16})
+    stream = EventStream(s)
+    stream.until_live()
+    s.call("REGISTER", "web", "10.0.0.5", 80, "ID", "a")
+    stream.next()
+    stream.close()
+    s.call("DRAIN", "web", "a")
+    s.call("DEREGISTER", "web", "a")
+    changes = [("change", "web", "a", "passing", "draining"), ("change", "web", "a", "draining", "none")]
+    assert EventStream(s, last_event_id=stream.id).until_live() == changes
+    assert EventStream(s, f"?from={stream.id}").until_live() == changes
+    assert EventStream(s, "?last=1").until_live() == changes[1:]
+    for i in range(16):
+        s.call("REGISTER", "db", "10.0.0.6", 5432 + i)
+    assert EventStream(s, last_event_id=stream.id).until_live()[0] == "reset"  # the history does not reach back that far
+    assert EventStream(s, last_event_id=2 ** 63 - 1).until_live()[0] == "reset"  # of another life of the server
+
+
+def test_a_stream_of_one_service_sleeps_while_others_change(server):
+    s = server()
+    stream = EventStream(s, "?service=My-Web")
+    assert stream.until_live() == ["reset"]
+    wait_until(lambda: count(s, "http_waiting") == 1)
+    s.call("REGISTER", "db", "10.0.0.5", 80)
+    assert count(s, "http_waiting") == 1
+    s.call("REGISTER", "my_web", "10.0.0.5", 80, "ID", "a")
+    assert brief(stream.next()) == ("change", "my_web", "a", "none", "passing")
+    assert ask(s, "GET", "/v1/events?service=a.b")[0] == 400
+
+
+def test_a_stream_tells_of_the_end_of_a_guard(server):
+    s = server(options={"dns.protect_threshold": 60, "dns.protect_time": "2s"})
+    for i in ("a", "b"):
+        s.call("REGISTER", "web", "10.0.0.5", 80, "ID", i, "CHECK", "ttl 1h")
+        s.call("REPORT", "web", i, "PASSING")
+    streams = [EventStream(s), EventStream(s, "?service=WEB"), EventStream(s, "?service=db")]
+    for stream in streams:
+        stream.until_live()
+    s.call("REPORT", "web", "a", "CRITICAL")
+    for stream in streams[:2]:
+        assert brief(stream.next()) == ("change", "web", "a", "passing", "critical")
+        counts = {"service": "web", "registered": 2, "states": {"passing": 1, "critical": 1}}
+        assert stream.next() == ("guard", {**counts, "guarded": True, "served": 2})
+        assert stream.next() == ("guard", {**counts, "guarded": False, "served": 1})
+    s.call("REGISTER", "db", "10.0.0.5", 80, "ID", "d")
+    assert brief(streams[2].next()) == ("change", "db", "d", "none", "passing")
+
+
+def test_a_stream_tells_what_its_token_may_read(server, tmp_path):
+    tokens = tmp_path / "tokens"
+    tokens.write_text(TOKENS)
+    tokens.chmod(0o600)
+    s = server(options={"http.tokens": tokens})
+    s.call("REGISTER", "db", "10.0.0.5", 80, "ID", "a")
+    s.call("REGISTER", "web", "10.0.0.5", 80, "ID", "b")
+    stream = EventStream(s)
+    assert stream.until_live() == ["reset", ("present", "web", "b", "none", "passing")]
+    s.call("DRAIN", "db", "a")
+    s.call("DRAIN", "web", "b")
+    assert brief(stream.next())[1] == "web"
+    assert ask(s, "GET", "/v1/events?service=db")[0] == 403
+    assert len(EventStream(s, token="operator-1234").until_live()) == 3
+
+
+def test_thousands_of_streams_cost_nothing_while_nothing_changes(server):
+    n = 2000
+    s = server(options={"http.clients": n + 10, "http.clients_per_address": n + 10}, env=MEASURED)
+    host, port = s.http.rsplit(":", 1)
+    before_kb = resident_kb(s.pid)
+    readers = []
+    for i in range(n):
+        reader = socket.create_connection((host, int(port)), timeout=PATIENCE_S)
+        reader.sendall(f"GET /v1/events?service=s{i % 100} HTTP/1.1\r\nHost: x\r\n\r\n".encode())
+        readers.append(reader)
+    wait_until(lambda: count(s, "http_waiting") == n)
+    assert resident_kb(s.pid) - before_kb < room_kb(s.pid, 20 * n)
+
+    def is_quiet():
+        """two seconds take a tenth of a second of the processor"""
+        ticks = cpu_ticks(s.pid)
+        time.sleep(2)  # the event is that nothing happens
+        return cpu_ticks(s.pid) - ticks <= 10
+
+    sometimes(is_quiet)
+    for reader in readers[7::100]:
+        drain(reader)
+    s.call("REGISTER", "s7", "10.0.0.5", 80)
+    for reader in readers[7::100]:
+        wait_until(lambda r=reader: b"event: change" in r.recv(4096))
+    assert count(s, "http_waiting") == n
+    for reader in readers:
+        reader.close()
+    wait_until(lambda: count(s, "http_streams") == 0)
+
+
+def drain(reader):
+    """What came until now: head and snapshot."""
+    got = b""
+    while b"event: live" not in got or not got.endswith(b"\n\n\r\n"):
+        got += reader.recv(4096)
+
+
+def cpu_ticks(pid):
+    with open(f"/proc/{pid}/stat", encoding="ascii") as f:
+        fields = f.read().rsplit(")", 1)[1].split()
+    return int(fields[11]) + int(fields[12])

@@ -1,0 +1,94 @@
+"""HTTP at several nodes that share a registry: each is an agent of its own, as Consul's clients expect, and all know everything."""
+
+import concurrent.futures
+import json
+
+import pytest
+
+from event_stream import EventStream, brief
+from http_client import ask, metrics
+from waiting import PATIENCE_S, wait_until
+
+pytestmark = pytest.mark.seconds(120)
+
+
+def register(node, **service):
+    assert ask(node, "PUT", "/v1/agent/service/register", json.dumps({"Port": 80, **service}))[0] == 200
+
+
+def found(node, query=""):
+    return [(i["Node"]["Node"], i["Service"]["Address"]) for i in
+            json.loads(ask(node, "GET", f"/v1/health/service/web?{query}")[2])]
+
+
+def test_each_node_is_an_agent_of_one_catalog(cluster):
+    c = cluster(nodes=2)
+    register(c[0], Name="web", Address="10.0.0.1")  # no ID: each agent has a "web" of its own
+    register(c[1], Name="web", Address="10.0.0.2", Check={"TTL": "1h", "Status": "passing"})
+    for node in c:
+        assert sorted(found(node, "consistent&passing")) == [("n0", "10.0.0.1"), ("n1", "10.0.0.2")]
+    assert [s["Address"] for s in json.loads(ask(c[0], "GET", "/v1/agent/services")[2]).values()] == ["10.0.0.1"]
+    assert ask(c[1], "PUT", "/v1/agent/service/deregister/web")[0] == 200
+    assert found(c[0], "consistent") == [("n0", "10.0.0.1")]
+
+
+def test_each_agent_has_ids_of_its_own(cluster):
+    """Spring's clients call themselves NAME-PORT, on each host."""
+    c = cluster(nodes=2)
+    for _ in range(2):
+        for i, node in enumerate(c):
+            register(node, Name="web", ID="web-80", Address=f"10.0.0.{i + 1}", Check={"TTL": "1h", "Status": "passing"})
+            assert (f"n{i}", f"10.0.0.{i + 1}") in found(node, "consistent&passing")
+    for node in c:
+        assert sorted(found(node, "consistent&passing")) == [("n0", "10.0.0.1"), ("n1", "10.0.0.2")]
+    assert ask(c[1], "PUT", "/v1/agent/check/fail/service:web-80")[0] == 200
+    assert found(c[1], "consistent&passing") == [("n0", "10.0.0.1")]
+    assert ask(c[0], "PUT", "/v1/agent/service/deregister/web-80")[0] == 200
+    assert found(c[1], "consistent") == [("n1", "10.0.0.2")]
+
+
+def test_two_agents_that_take_one_id_at_the_same_time(cluster):
+    """Neither knows of the other yet when it decides what the instance is called in the registry they share."""
+    c = cluster(nodes=2)
+    with concurrent.futures.ThreadPoolExecutor(2) as pool:
+        for n in range(50):
+            list(pool.map(lambda i, n=n: register(c[i], Name="web", ID=f"web-{n}", Address=f"10.0.{i}.{n}"), range(2)))
+    both = {(f"n{i}", f"10.0.{i}.{n}") for i in range(2) for n in range(50)}
+    for node in c:
+        assert set(found(node, "consistent")) == both
+
+
+def test_a_change_at_one_node_wakes_who_waits_at_another(cluster):
+    c = cluster(nodes=2)
+    register(c[0], Name="web", ID="w", Address="10.0.0.1", Check={"TTL": "1h"})
+    index = ask(c[1], "GET", "/v1/health/service/web?consistent")[1]["x-consul-index"]
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        waiting = pool.submit(found, c[1], f"passing&index={index}&wait=60s")
+        wait_until(lambda: c[1].redis().info("http")["http_waiting"] == 1)
+        assert ask(c[0], "PUT", "/v1/agent/check/pass/service:w")[0] == 200
+        assert waiting.result(timeout=PATIENCE_S) == [("n0", "10.0.0.1")]
+
+
+def test_a_heartbeat_at_another_node_reaches_the_owner(cluster):
+    c = cluster(nodes=2)
+    register(c[0], Name="web", ID="host:web:80", Address="10.0.0.1", Check={"TTL": "1h"})
+    assert found(c[1], "consistent&passing") == []
+    assert ask(c[1], "PUT", "/v1/agent/check/pass/service:host:web:80?note=from+afar")[0] == 200
+    assert found(c[0], "passing") == [("n0", "10.0.0.1")]
+    wait_until(lambda: found(c[1], "passing") == [("n0", "10.0.0.1")])
+
+
+def test_a_node_with_a_stale_view_is_not_ready(cluster):
+    c = cluster(nodes=2, options={"etcd.stale": "3s"})
+    stream = EventStream(c[1])
+    stream.until_live()
+    register(c[0], Name="web", ID="w", Address="10.0.0.1")
+    assert brief(stream.next()) == ("change", "web", "w", "none", "passing")
+    assert ask(c[0], "GET", "/readyz")[0] == 200
+    found = metrics(c[0])
+    assert found["rollcall_cluster_nodes"] == 2 and found["rollcall_cluster_age_seconds"] < 3
+    c.etcd.members[0].pause()
+    wait_until(lambda: ask(c[0], "GET", "/readyz")[::2] == (503, "stale: etcd does not answer, or not in time\n"))
+    assert ask(c[0], "GET", "/healthz")[0] == 200 and metrics(c[0])["rollcall_ready"] == 0
+    c.etcd.members[0].resume()
+    wait_until(lambda: ask(c[0], "GET", "/readyz")[0] == 200)

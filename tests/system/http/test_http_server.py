@@ -1,0 +1,415 @@
+"""The HTTP server itself: who may ask, how much, how long; and what a client sees that breaks the rules."""
+
+import concurrent.futures
+import http.client
+import json
+import os
+import signal
+import socket
+import ssl
+import subprocess
+import time
+
+from http_client import TOKENS, ask, count, register
+from waiting import PATIENCE_S, wait_until
+
+
+def connect(s):
+    host, port = s.http.rsplit(":", 1)
+    return socket.create_connection((host, int(port)), timeout=PATIENCE_S)
+
+
+# ── tokens ──
+
+def test_a_token_may_do_what_its_line_says(server, tmp_path):
+    path = tmp_path / "tokens"
+    path.write_text(TOKENS)
+    path.chmod(0o600)
+    s = server(options={"http.tokens": path})
+    assert register(s, "web") == 403
+    assert register(s, "web", "no-such-token") == 403
+    assert [register(s, name, "deploy-12345") for name in ("web", "api-v2", "db")] == [200, 200, 403]
+    assert register(s, "db", "operator-1234") == 200
+    assert json.loads(ask(s, "GET", "/v1/health/service/web")[2])[0]["Service"]["Service"] == "web"
+    assert ask(s, "GET", "/v1/health/service/db")[0] == 403
+    assert [ask(s, "GET", f"/v1/query?name={name}.service.local")[0] for name in ("web", "db", "nobody")] == [200, 403, 200]
+    assert ask(s, "GET", "/v1/health/service/db", headers={"Authorization": "Bearer deploy-12345"})[0] == 200
+    assert ask(s, "GET", "/v1/health/service/db?token=deploy-12345")[0] == 200
+    assert list(json.loads(ask(s, "GET", "/v1/catalog/services")[2])) == ["web"]  # what it may read
+    assert ask(s, "PUT", "/v1/agent/service/deregister/db", token="deploy-12345")[0] == 403
+    assert ask(s, "GET", "/v1/agent/service/db")[0] == 403
+
+
+def test_a_reload_takes_a_token_away_from_who_waits(server, tmp_path):
+    path = tmp_path / "tokens"
+    path.write_text(TOKENS)
+    path.chmod(0o600)
+    s = server(options={"http.tokens": path})
+    assert register(s, "db", "operator-1234") == 200
+    index = ask(s, "GET", "/v1/health/service/db", token="deploy-12345")[1]["x-consul-index"]
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        waiting = pool.submit(ask, s, "GET", f"/v1/health/service/db?index={index}&wait=60s", None, "deploy-12345")
+        wait_until(lambda: count(s, "http_waiting") == 1)
+        path.write_text(TOKENS.replace("deploy-12345", "deploy-99999"))
+        s.signal(1)
+        assert waiting.result(timeout=PATIENCE_S)[0] == 403
+    path.write_text("broken\n")
+    s.signal(1)
+    wait_until(lambda: "tokens:1: NAME TOKEN" in s.log())
+    assert ask(s, "GET", "/v1/health/service/db", token="deploy-99999")[0] == 200
+
+
+def test_an_address_beyond_the_loopback_needs_tokens(server):
+    done = subprocess.run([os.environ["ROLLCALLD"], "--dev", "--http", "0.0.0.0:0", "-t"], capture_output=True, text=True,
+                          timeout=PATIENCE_S)
+    assert done.returncode != 0 and "set tokens, or insecure = yes" in done.stderr
+
+
+# ── TLS ──
+
+def certificates(folder):
+    """A CA, and a certificate for 127.0.0.1 signed by it, for both sides."""
+    run = lambda *args: subprocess.run(["openssl", *args], cwd=folder, check=True, capture_output=True, timeout=PATIENCE_S)
+    run("req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-keyout", "ca.key", "-out",
+        "ca.pem", "-subj", "/CN=ca", "-days", "2")
+    run("req", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-keyout", "one.key", "-out", "one.csr",
+        "-subj", "/CN=one")
+    (folder / "ext").write_text("subjectAltName=IP:127.0.0.1\n")
+    run("x509", "-req", "-in", "one.csr", "-CA", "ca.pem", "-CAkey", "ca.key", "-CAcreateserial", "-out", "one.pem", "-days",
+        "2", "-extfile", "ext")
+    os.chmod(folder / "one.key", 0o600)
+
+
+def test_tls_with_a_client_certificate(server, tmp_path):
+    certificates(tmp_path)
+    s = server(options={"http.tls_listen": "127.0.0.1:0", "http.tls_cert": tmp_path / "one.pem",
+                        "http.tls_key": tmp_path / "one.key", "http.tls_client_ca": tmp_path / "ca.pem"})
+    context = ssl.create_default_context(cafile=tmp_path / "ca.pem")
+
+    def get():
+        connection = http.client.HTTPSConnection(s.ready["https"][0], timeout=PATIENCE_S, context=context)
+        connection.request("GET", "/v1/status/leader")
+        return connection.getresponse().status
+
+    try:
+        status = get()
+    except (ssl.SSLError, http.client.HTTPException, OSError):
+        status = None
+    assert status in (None, 403)  # no certificate
+    context.load_cert_chain(tmp_path / "one.pem", tmp_path / "one.key")
+    assert get() == 200
+    s.signal(signal.SIGHUP)
+    s.wait_log("event=reloaded")
+    assert "event=restart_needed" not in s.log()
+    certificates(tmp_path)
+    s.signal(signal.SIGHUP)
+    line, = s.wait_log("event=restart_needed")
+    assert "tls_cert" in line
+
+
+# ── requests ──
+
+def test_keepalive_pipelining_and_head(server):
+    s = server()
+    register(s, "web")
+    with connect(s) as c:
+        c.sendall(b"GET /v1/status/leader HTTP/1.1\r\nHost: x\r\n\r\n" * 50 +
+                  b"HEAD /v1/health/service/web HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n")
+        reply = b"".join(iter(lambda: c.recv(65536), b""))
+    assert reply.count(b"HTTP/1.1 200 OK") == 51 and reply.endswith(b"\r\n\r\n") and b'"Checks"' not in reply
+
+
+def test_what_is_too_large_or_malformed(server):
+    s = server(options={"http.body_max": "1k"})
+    assert ask(s, "PUT", "/v1/agent/service/register", "x" * 2000)[0] == 413
+    assert ask(s, "PUT", "/v1/agent/service/register", iter([b"x" * 600] * 4), headers={"Transfer-Encoding": "chunked"})[0] == 413
+    assert ask(s, "GET", "/v1/health/service/" + "a" * 20000)[0] in (414, 431)
+    assert ask(s, "GET", "/v1/health/service/%zz")[0] == 400
+    assert ask(s, "GET", "/v1/health/service/x?" + "&".join(f"a{n}=1" for n in range(30)))[0] == 400
+    assert ask(s, "GET", "/v1/health/service/" + "a" * 300)[2] == "[]"
+    assert ask(s, "GET", "/v1/status/leader")[0] == 200
+
+
+def test_what_a_proxy_may_read_in_another_way_is_refused(server):
+    """A second request hides in what is a body for one reader and none for the other."""
+    s = server()
+    put = b"PUT /v1/agent/service/register HTTP/1.1\r\n"
+    hidden = b"GET /v1/status/leader HTTP/1.1\r\nHost: x\r\n\r\n"
+    for head in (put + b"Host: x\r\nContent-Length: 0\r\nContent-Length: %d\r\n\r\n" % len(hidden),
+                 put + b"Host: x\r\nContent-Length: 6\r\nTransfer-Encoding: chunked\r\n\r\n0\r\n\r\n",
+                 b"GET /v1/status/leader HTTP/1.1\r\nHost: x\r\nHost: evil.example\r\n\r\n"):
+        with connect(s) as c:
+            c.sendall(head + hidden)
+            reply = b""
+            try:
+                while part := c.recv(65536):
+                    reply += part
+            except ConnectionResetError:
+                pass  # it is closed with the rest unread
+        assert reply.startswith(b"HTTP/1.1 400 ") and reply.count(b"HTTP/1.1 ") == 1, reply
+
+
+def test_scripts_cannot_be_sent(server):
+    s = server()
+    status, _, text = ask(s, "PUT", "/v1/agent/service/register", json.dumps(
+        {"Name": "web", "Port": 80, "Check": {"Args": ["/bin/sh", "-c", "id"], "Interval": "10s"}}))
+    assert status == 400 and "Scripts are disabled" in text
+    assert ask(s, "GET", "/v1/agent/services")[2] == "{}"
+
+
+def test_a_page_of_another_site_changes_nothing(server):
+    s = server()
+    register(s, "web")
+    foreign = {"Sec-Fetch-Site": "cross-site"}
+    assert ask(s, "GET", "/v1/agent/service/deregister/web", headers=foreign)[0] == 403
+    assert ask(s, "GET", "/v1/agent/services", headers=foreign)[0] == 200
+    assert ask(s, "GET", "/v1/agent/service/deregister/web")[0] == 200  # Consul's clients before 1.0
+    assert ask(s, "GET", "/v1/agent/services")[2] == "{}"
+
+
+def test_a_browser_is_told_where_a_page_is_from(server, tmp_path):
+    """An image's address, and a name that its owner has pointed to this server after the page was loaded."""
+    s = server()
+    register(s, "web")
+    browser = {"User-Agent": "Mozilla/5.0 (X11; Linux x86_64)"}  # over plain HTTP it does not send Sec-Fetch-Site
+    assert ask(s, "GET", "/v1/agent/service/deregister/web", headers=browser)[0] == 403
+    drain = "/v1/instances/web/10-0-0-1-80?drain=yes"
+    for origin in ("http://evil.example:8500", "http://1.evil.example", "null"):
+        assert ask(s, "PUT", drain, headers={**browser, "Origin": origin})[0] == 403
+    for origin in ("http://127.0.0.1:8500", "http://[::1]:8500", "http://localhost:8500", "https://rollcall.example.com"):
+        assert ask(s, "PUT", drain, headers={**browser, "Origin": origin})[0] == 200
+    path = tmp_path / "tokens"
+    path.write_text(TOKENS)
+    path.chmod(0o600)
+    s = server(options={"http.tokens": path})
+    register(s, "web", "operator-1234")
+    assert ask(s, "PUT", drain, token="operator-1234", headers={**browser, "Origin": "http://rollcall.example.com:8500"})[0] == 200
+
+
+def test_a_name_that_a_stranger_may_own_reads_nothing(server, tmp_path):
+    """A page of evil.example whose name leads here since it was loaded is of the same origin for the browser."""
+    s = server(options={"http.names": "example.com", "server.id": "node1.prod.example.net"})
+    port = s.http.rsplit(":", 1)[1]
+    read = lambda host, target="/v1/agent/services", **more: ask(s, "GET", target, headers={"Host": host}, **more)[0]
+    for host in (f"127.0.0.1:{port}", "[::1]:8500", "localhost", "rollcall:8500", "localhost.", f"ns.service.local:{port}",
+                 "SERVICE.local.", "%", "example.com", "rollcall.Example.com:80", "node1.prod.example.net"):
+        assert read(host) == 200, host
+    for host in ("evil.example", f"127.0.0.1.evil.example:{port}", "badexample.com", "example.com.evil.example",
+                 "prod.example.net", "a..b", "x." * 200, "1.2.3.4x.y"):
+        assert read(host) == 421, host
+        assert read(host, "/healthz") == 200 and read(host, "/metrics") == 200
+    assert "[http] names" in ask(s, "GET", "/v1/services", headers={"Host": "evil.example"})[2]
+    drain = {"Origin": "http://rollcall.example.com", "Host": "rollcall.example.com"}
+    register(s, "web")
+    assert ask(s, "PUT", "/v1/instances/web/10-0-0-1-80?drain=yes", headers=drain)[0] == 200
+    path = tmp_path / "tokens"
+    path.write_text(TOKENS)
+    path.chmod(0o600)
+    s = server(options={"http.tokens": path})
+    assert read("evil.example", "/v1/health/service/web") == 421  # what everybody may read is not for pages of strangers
+    assert read("evil.example", "/v1/health/service/web", token="no-such-token") == 403
+    assert read("rollcall.example.com", "/v1/health/service/web", token="deploy-12345") == 200
+
+
+# ── connections ──
+
+def test_who_sends_no_whole_request_is_cut(server):
+    s = server(options={"http.idle": "1s"})
+    with connect(s) as slow:
+        slow.sendall(b"GET /v1/status/leader HTTP/1.1\r\nHost: x\r\n")
+        begin = time.monotonic()
+        try:
+            while time.monotonic() - begin < PATIENCE_S:  # a byte now and then does not help
+                slow.sendall(b"X")
+                slow.settimeout(0.1)
+                try:
+                    if slow.recv(100) == b"":
+                        break
+                except TimeoutError:
+                    pass
+        except (ConnectionError, BrokenPipeError):
+            pass
+        assert time.monotonic() - begin < PATIENCE_S
+    wait_until(lambda: count(s, "http_connections") == 0)
+
+
+def test_too_many_connections_of_one_address(server):
+    s = server(options={"http.clients_per_address": 5})
+    held = [connect(s) for _ in range(5)]
+    wait_until(lambda: count(s, "http_connections") == 5)
+    with connect(s) as one_more:
+        assert one_more.recv(1000).startswith(b"HTTP/1.1 429 ")
+    held.pop().close()
+    wait_until(lambda: count(s, "http_connections") == 4)
+    assert ask(s, "GET", "/v1/status/leader")[0] == 200
+    for c in held:
+        c.close()
+
+
+def test_many_large_bodies_do_not_take_all_memory(server):
+    s = server(options={"http.body_max": "4m"})
+    large = b"PUT /v1/agent/service/register HTTP/1.1\r\nHost: x\r\nContent-Length: 3000001\r\n\r\n" + 3000000 * b" "
+    held = [connect(s) for _ in range(12)]
+    for c in held:
+        c.sendall(large)
+    with connect(s) as one_more:
+        one_more.sendall(large + b" ")
+        assert one_more.recv(1000).startswith(b"HTTP/1.1 503 ")
+    assert register(s, "web") == 200  # small ones are always taken
+    for c in held:
+        c.close()
+    wait_until(lambda: count(s, "http_connections") == 0)
+    assert ask(s, "PUT", "/v1/agent/service/register", 3000000 * " " + '{"Name": "web", "Port": 81}')[0] == 200
+
+
+def test_many_large_replies_do_not_take_all_memory(server):
+    s = server()
+    pipe = s.redis().pipeline(transaction=False)
+    for i in range(5000):
+        pipe.execute_command("REGISTER", "web", f"10.0.{i // 250}.{i % 250 + 1}", 80)
+    pipe.execute()
+    held = []
+    for i in range(60):  # each asks for something else, and reads nothing but the status
+        held.append(connect(s))
+        held[-1].sendall(f"GET /v1/health/service/web?other={i} HTTP/1.1\r\nHost: x\r\n\r\n".encode())
+        if held[-1].recv(12) == b"HTTP/1.1 503":
+            break
+    assert 20 < len(held) < 60
+    assert ask(s, "GET", "/v1/health/service/api")[0] == 200
+    for c in held:
+        c.close()
+    wait_until(lambda: ask(s, "GET", "/v1/health/service/web")[0] == 200)
+
+
+def test_who_goes_within_a_request_is_forgotten(server):
+    s = server()
+    for _ in range(100):
+        with connect(s) as c:
+            c.sendall(b"PUT /v1/agent/service/register HTTP/1.1\r\nHost: x\r\nContent-Length: 500\r\n\r\n{")
+    wait_until(lambda: count(s, "http_connections") == 0)
+    assert count(s, "http_slow") == 0
+
+
+def test_who_goes_while_waiting_is_forgotten(server):
+    s = server()
+    register(s, "web")
+    index = ask(s, "GET", "/v1/health/service/web")[1]["x-consul-index"]
+    waiting = [connect(s) for _ in range(20)]
+    for c in waiting:
+        c.sendall(f"GET /v1/health/service/web?index={index}&wait=60s HTTP/1.1\r\nHost: x\r\n\r\n".encode())
+    wait_until(lambda: count(s, "http_waiting") == 20)
+    for c in waiting:
+        c.close()
+    wait_until(lambda: count(s, "http_waiting") == 0 and count(s, "http_connections") == 0)
+
+
+def test_who_sends_nothing_more_gets_its_reply(server):
+    s = server()
+    register(s, "web")
+    index = ask(s, "GET", "/v1/health/service/web")[1]["x-consul-index"]
+    body = json.dumps({"Name": "api", "Port": 80})
+    requests = {f"GET /v1/health/service/web?index={index}&wait=60s HTTP/1.1\r\nHost: x\r\n\r\n": b'"web"',
+                f"PUT /v1/agent/service/register HTTP/1.1\r\nHost: x\r\nContent-Length: {len(body)}\r\n\r\n{body}": b"",
+                "GET /v1/query?name=web.service.local HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n": b'"NOERROR"',  # built when asked for
+                "GET /v1/catalog/services?consistent HTTP/1.1\r\nHost: x\r\n\r\n": b'"web"'}
+    with connect(s):  # another one, which the library looks at first
+        for request, expected in list(requests.items()) * 20:
+            with connect(s) as c:
+                c.sendall(request.encode())
+                c.shutdown(socket.SHUT_WR)
+                reply = b"".join(iter(lambda: c.recv(65536), b""))
+            assert reply.startswith(b"HTTP/1.1 200 OK") and expected in reply, request
+
+
+def test_a_change_wakes_those_of_its_service(server):
+    s = server()
+    for name in ("web", "api"):
+        register(s, name)
+    indexes = {name: ask(s, "GET", f"/v1/health/service/{name}")[1]["x-consul-index"] for name in ("web", "api")}
+    with concurrent.futures.ThreadPoolExecutor(40) as pool:
+        web = [pool.submit(ask, s, "GET", f"/v1/health/service/web?index={indexes['web']}&wait=60s") for _ in range(20)]
+        api = pool.submit(ask, s, "GET", f"/v1/health/service/api?index={indexes['api']}&wait=60s")
+        wait_until(lambda: count(s, "http_waiting") == 21)
+        s.call("REGISTER", "web", "10.0.0.2", 80)
+        replies = [f.result(timeout=PATIENCE_S) for f in web]
+        assert all(len(json.loads(r[2])) == 2 and int(r[1]["x-consul-index"]) > int(indexes["web"]) for r in replies)
+        assert not api.done() and count(s, "http_waiting") == 1
+        s.call("DEREGISTER", "api", "10-0-0-1-80")
+        assert json.loads(api.result(timeout=PATIENCE_S)[2]) == []
+
+
+def test_the_end_of_a_guard_wakes_who_waits(server):
+    s = server(options={"dns.protect_threshold": 60, "dns.protect_time": "4s"})
+    for i in ("a", "b"):
+        register(s, "web", ID=i, Check={"TTL": "1h", "Status": "passing"})
+    assert ask(s, "PUT", "/v1/agent/check/fail/service:a")[0] == 200
+    _, headers, text = ask(s, "GET", "/v1/health/service/web?passing")
+    assert len(json.loads(text)) == 2  # one is too few, so who failed is answered, too
+    _, later, text = ask(s, "GET", f"/v1/health/service/web?passing&index={headers['x-consul-index']}&wait=20s")
+    assert [i["Service"]["ID"] for i in json.loads(text)] == ["b"]
+    assert int(later["x-consul-index"]) > int(headers["x-consul-index"])
+    for path in ("/v1/health/service/web?passing", "/v1/services/web?"):  # an index of one is one of the other
+        begin = time.monotonic()
+        ask(s, "GET", f"{path}&index={later['x-consul-index']}&wait=1s")
+        assert time.monotonic() - begin >= 1
+        _, now, _ = ask(s, "GET", f"{path}&index={headers['x-consul-index']}&wait=20s")
+        assert now["x-consul-index"] == later["x-consul-index"]
+
+
+def test_who_goes_before_a_list_begins_is_not_counted(server):
+    s = server()
+    register(s, "web")
+    for _ in range(1000):
+        with connect(s) as c:
+            c.sendall(b"GET /v1/catalog/services?consistent HTTP/1.1\r\nHost: x\r\n\r\n")
+            c.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, b"\1\0\0\0\0\0\0\0")  # a reset
+    wait_until(lambda: count(s, "http_connections") == 0)
+    assert count(s, "http_streams") == 0
+
+
+def test_the_end_of_the_server_does_not_wait_for_those_who_wait(server):
+    s = server()
+    register(s, "web")
+    index = ask(s, "GET", "/v1/health/service/web")[1]["x-consul-index"]
+    with connect(s) as c:
+        c.sendall(f"GET /v1/health/service/web?index={index}&wait=60s HTTP/1.1\r\nHost: x\r\n\r\n".encode())
+        wait_until(lambda: count(s, "http_waiting") == 1)
+        s.stop()
+
+
+# ── paths, consistency, and the description ──
+
+def test_a_path_that_is_none_is_named_so(server):
+    """As Consul does. A key that nobody has is empty there: scripts take all that `curl -s` prints for its value."""
+    s = server()
+    for path in ("/v1/foo", "/foo"):
+        status, headers, text = ask(s, "GET", path)
+        assert status == 404 and headers["content-type"].startswith("text/plain") and text.startswith("Invalid URL path: ")
+    assert ask(s, "GET", "/v1/kv/foo?raw")[::2] == (404, "")
+
+
+def test_consistent_and_stale(server):
+    s = server()
+    register(s, "web")
+    for mode in ("consistent", "stale"):
+        status, headers, text = ask(s, "GET", f"/v1/health/service/web?{mode}")
+        assert status == 200 and len(json.loads(text)) == 1
+        assert headers["x-consul-effective-consistency"] == ("consistent" if mode == "consistent" else "leader")
+
+
+def test_the_openapi_description_is_what_is_served(server):
+    s = server()
+    description = json.loads(ask(s, "GET", "/v1/openapi.json")[2])
+    assert description["openapi"].startswith("3.") and len(description["paths"]) >= 28
+    no_path = ask(s, "GET", "/v1/nosuch")[1]["content-length"]
+    for path, operations in description["paths"].items():
+        for method in ("GET", "PUT", "POST", "DELETE"):
+            sent = "HEAD" if method == "GET" else method  # the body of a stream has no end
+            status, headers, _ = ask(s, sent, path.replace("{", "").replace("}", ""))
+            if method.lower() in operations:
+                assert status != 405, (method, path)
+                assert status != 404 or headers["content-length"] not in ("0", no_path), (method, path)
+                assert {p["name"] for p in operations[method.lower()]["parameters"] if p["in"] == "path"} == \
+                    {part[1:-1] for part in path.split("/") if part.startswith("{")}
+            else:
+                assert status == 405 and method not in headers["allow"].split(","), (method, path)

@@ -1,0 +1,68 @@
+"""Sockets that a service manager has opened (systemd's socket activation)."""
+
+import os
+import socket
+import subprocess
+import sys
+
+from ports import free_port
+from waiting import PATIENCE_S
+
+LAUNCHER = os.path.join(os.path.dirname(__file__), "with_sockets.py")
+
+
+def given(*sockets):
+    return {"through": [sys.executable, LAUNCHER, *sockets, "--"]}
+
+
+def test_they_are_used_and_stay(server, tmp_path):
+    """Also by more workers than there are sockets, and by who replaces the server, whom nobody has given any."""
+    dns, http, unix = f"127.0.0.1:{free_port()}", f"127.0.0.1:{free_port()}", str(tmp_path / "x.sock")
+    s = server(dns=dns, http=http, registry=f"127.0.0.1:{free_port()},unix:{unix}", options={"server.workers": 3},
+               **given(f"udp:{dns}", f"tcp:{dns}", f"tcp:{http}", f"unix:{unix}"))
+    inode = os.stat(unix).st_ino
+
+    def works():
+        for _ in range(10):
+            assert s.ask("web.service.local", "A") == s.ask("web.service.local", "A", tcp=True) == ["10.0.0.1"]
+        with socket.socket(socket.AF_UNIX) as c:
+            c.settimeout(PATIENCE_S)
+            c.connect(unix)
+            c.sendall(b"PING\r\n")
+            assert c.recv(100) == b"+PONG\r\n"
+
+    s.call("REGISTER", "web", "10.0.0.1", 80, "TTL", 0)
+    works()
+    assert "socket_unused" not in s.log()
+    s.command = s.command[s.command.index("--") + 1:]
+    s.replace()
+    works()
+    s.stop()
+    assert os.stat(unix).st_ino == inode, "whose file it is keeps it"
+
+
+def test_one_that_no_option_names_is_closed(server):
+    other = f"127.0.0.1:{free_port()}"
+    s = server(**given(f"udp:{other}"))
+    s.wait_log(f"event=socket_unused address={other} protocol=udp")
+    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as free:
+        free.bind(("127.0.0.1", int(other.split(":")[1])))
+
+
+def test_those_of_another_process_are_not_touched(server):
+    """Whose variables this one has inherited."""
+    s = server(env={"LISTEN_PID": "1", "LISTEN_FDS": "1"})
+    assert s.ask("service.local", "SOA") and "socket_unused" not in s.log()
+
+
+def test_one_for_both_families_is_refused():
+    port = free_port()
+    code = f"""import os, socket
+s = socket.socket(socket.AF_INET6, socket.SOCK_DGRAM)
+s.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 0)
+s.bind(("::", {port}))
+os.dup2(os.dup(s.fileno()), 3)
+os.environ.update(LISTEN_PID=str(os.getpid()), LISTEN_FDS="1")
+os.execv({os.environ["ROLLCALLD"]!r}, ["rollcalld", "--dev", "-o", "dns.listen=[::]:{port}"])"""
+    done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, timeout=PATIENCE_S)
+    assert done.returncode == 1 and "set BindIPv6Only=ipv6-only in its unit" in done.stderr

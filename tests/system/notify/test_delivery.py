@@ -1,0 +1,339 @@
+"""Messages on their way: `rollcall notify test` sends one by mail, webhook, program and syslog, and tells what is wrong with those that
+do not work. The first server runs in the sandbox that knows no programs."""
+
+import base64
+import hashlib
+import hmac
+import json
+import os
+import re
+import signal
+import socket
+import ssl
+import subprocess
+import threading
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+
+import pytest
+
+from smtp_server import Mailbox, SilentMailbox, smtp
+from waiting import PATIENCE_S, wait_until
+
+
+class Hook:
+    """A web server that keeps what is posted to it. `statuses`: of the next answers; then 200, but 400 for who says GTUBE. It answers while
+    `is_open`."""
+
+    def __init__(self):
+        hook = self
+        self.requests, self.statuses = [], []
+        self.is_open = threading.Event()
+        self.is_open.set()
+
+        class Handler(BaseHTTPRequestHandler):
+            def do_POST(self):
+                body = self.rfile.read(int(self.headers["Content-Length"]))
+                hook.requests.append((self.command, self.path, dict(self.headers), body))
+                hook.is_open.wait(PATIENCE_S)
+                self.send_response(hook.statuses.pop(0) if hook.statuses else 400 if b"GTUBE" in body else 200)
+                self.end_headers()
+                self.wfile.write(f"you sent {self.headers['Authorization']} to {self.path}\n".encode())
+
+            do_PUT = do_POST
+
+            def log_message(self, *_):
+                pass
+
+        self.server = ThreadingHTTPServer(("127.0.0.1", 0), Handler)
+        self.port = self.server.server_address[1]
+        threading.Thread(target=self.server.serve_forever, daemon=True).start()
+
+    def close(self):
+        self.server.shutdown()
+        self.server.server_close()
+
+
+def make_certificate(folder):
+    subprocess.run(["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:prime256v1", "-nodes", "-keyout", "key.pem",
+                    "-out", "cert.pem", "-subj", "/CN=mail", "-addext", "subjectAltName=DNS:mail.localhost", "-days", "2"],
+                   cwd=folder, check=True, capture_output=True)
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.load_cert_chain(folder / "cert.pem", folder / "key.pem")
+    return context
+
+
+PLACE = "/secret-place" * 20  # longer than what is kept of an answer
+LOGIN = base64.b64encode(b"rollcall:open-sesame").decode()
+
+CONFIG = """
+[notify plain]
+type = mail
+server = 127.0.0.1:{plain}
+to = ops@example.com, nobody@example.com
+[notify nobody]
+type = mail
+server = 127.0.0.1:{plain}
+to = nobody@example.com
+[notify unsafe]
+type = mail
+server = mail.localhost:{plain}
+to = ops@example.com
+[notify trusting]
+type = mail
+server = mail.localhost:{plain}
+tls = no
+to = ops@example.com
+[notify safe]
+type = mail
+server = smtp://mail.localhost:{safe}
+to = ops@example.com
+from = registry@example.org
+user = rollcall
+password = open-sesame
+ca_file = {folder}/cert.pem
+[notify stranger]
+type = mail
+server = mail.localhost:{safe}
+to = ops@example.com
+[notify intruder]
+type = mail
+server = mail.localhost:{safe}
+to = ops@example.com
+user = rollcall
+password = wrong-sesame
+ca_file = {folder}/cert.pem
+[notify anonymous]
+type = mail
+server = mail.localhost:{safe}
+to = ops@example.com
+ca_file = {folder}/cert.pem
+[notify silent]
+type = mail
+server = 127.0.0.1:{silent}
+to = ops@example.com
+[notify silent-no]
+type = mail
+server = 127.0.0.1:{silent}
+to = nobody@example.com
+[notify hook]
+type = webhook
+url = http://127.0.0.1:{hook}{place}
+secret = open-sesame
+user = rollcall
+password = open-sesame
+[notify room]
+type = webhook
+format = matrix
+url = http://127.0.0.1:{hook}/rooms/!r:example.com/send/m.room.message
+password = open-sesame
+[notify closed]
+type = webhook
+url = http://127.0.0.1:1/
+[notify log]
+type = syslog
+server = {folder}/log
+"""
+
+
+class World:
+    def __init__(self, folder, module_server):
+        context = make_certificate(folder)
+        self.plain, self.silent, self.hook = Mailbox(), SilentMailbox(), Hook()
+        self.safe = Mailbox(tls_context=context, auth_required=True, authenticator=lambda _server, _session, _envelope, _mechanism, data:
+                            smtp.AuthResult(success=data.password == b"open-sesame", handled=False))
+        self.log = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
+        self.log.bind(f"{folder}/log")
+        ports = {name: getattr(self, name).port for name in ("plain", "safe", "silent", "hook")}
+        self.server = module_server(config=CONFIG.format(folder=folder, place=PLACE, **ports))
+
+    def close(self):
+        for part in (self.plain, self.safe, self.silent, self.hook, self.log):
+            part.close()
+
+
+@pytest.fixture(scope="module")
+def world(tmp_path_factory, module_server):
+    w = World(tmp_path_factory.mktemp("notify"), module_server)
+    yield w
+    w.close()
+
+
+def try_one(server, name):
+    """What `rollcall notify test NAME` says: (exit status, standard output, standard error)."""
+    done = subprocess.run([server.client, "--server", f"unix:{server.unix_path}", "notify", "test", name], capture_output=True, text=True,
+                          timeout=PATIENCE_S + 60, check=False)
+    assert not re.search("sesame|" + LOGIN, done.stdout + done.stderr), "a secret is shown"
+    return done.returncode, done.stdout, done.stderr
+
+
+def assert_arrives(server, name, where):
+    status, out, err = try_one(server, name)
+    assert (status, err) == (0, ""), out + err
+    assert out.startswith(f"delivered to {where} in "), out
+
+
+def assert_fails(server, name, said, why):
+    """`said`: in the exchange; `why`: in what is wrong, or what would be right."""
+    status, out, err = try_one(server, name)
+    assert status == 1
+    assert said in out, out
+    assert why in err, err
+
+
+# ── mail ──
+
+
+def test_mail_reaches_those_it_can(world):
+    assert_arrives(world.server, "plain", "ops@example.com; but not to nobody@example.com (550 5.1.1 no such user)")
+    sender, recipients, text = world.plain.mails.pop()
+    assert (sender, recipients) == ("rollcall@example.com", ["ops@example.com"])
+    assert "Subject: [rollcall] test message for plain\r\n" in text
+
+
+def test_mail_that_is_refused(world):
+    assert_fails(world.server, "nobody", "> RCPT TO:<nobody@example.com>\n< 550 5.1.1 no such user\n",
+                 "takes nothing for nobody@example.com (550 5.1.1 no such user)")
+    listed = world.server.cli("notify").stdout.splitlines()
+    assert next(line.split() for line in listed if line.startswith("nobody ")) == ["nobody", "0", "0", "0", "-"]
+    world.plain.is_full = True
+    assert_fails(world.server, "plain", "< 552 5.2.2 mailbox full\n", "552 5.2.2 mailbox full")
+    world.plain.is_full = False
+
+
+def test_mail_to_others_is_encrypted_or_not_sent(world):
+    assert_fails(world.server, "unsafe", "STARTTLS", "offers no STARTTLS")
+    assert world.plain.mails == []
+    assert_arrives(world.server, "trusting", "ops@example.com")
+    world.plain.mails.clear()
+
+
+def test_mail_with_a_certificate_and_a_login(world):
+    assert_arrives(world.server, "safe", "ops@example.com")
+    assert world.safe.mails.pop()[0] == "registry@example.org"
+    assert_fails(world.server, "stranger", "STARTTLS", "ca_file names who has signed its certificate")
+    assert_fails(world.server, "intruder", "> AUTH (hidden)\n", "user and password, or password_file, are not what it knows")
+    assert_fails(world.server, "anonymous", "< 530 ", "it wants a login")
+    assert world.safe.mails == []
+
+
+def test_nobody_waits_for_the_answer_to_quit(world):
+    assert_arrives(world.server, "silent", "ops@example.com")
+    assert_fails(world.server, "silent-no", "< 550-nobody\n< 550 here\n", "takes nothing for nobody@example.com (550-nobody)\n")
+    wait_until(lambda: world.silent.quits == 2, what="it has heard QUIT")
+
+
+@pytest.mark.parametrize("mute_at", [b"", b"EHLO", b"RCPT", b".\r\n"], ids=["greeting", "hello", "recipient", "end"])
+def test_a_mail_server_that_says_nothing_keeps_nobody(server, mute_at):
+    """Neither while it is waited for, which may take two minutes, nor when it is given up at a reload."""
+    silent = SilentMailbox(mute_at)
+    section = f"[notify silent]\ntype = mail\nserver = 127.0.0.1:{silent.port}\nto = ops@example.com\n"
+    s = server(config=section)
+    waiting = subprocess.Popen([s.client, "--server", f"unix:{s.unix_path}", "notify", "test", "silent"], stdout=subprocess.DEVNULL,
+                               stderr=subprocess.PIPE, text=True)
+    assert silent.is_mute.wait(PATIENCE_S)
+    assert_fails(s, "silent", "", "a sample for silent is on its way already")
+    assert waiting.poll() is None
+    s.write("rollcalld.conf", section + "from = registry@example.org\n")
+    s.signal(signal.SIGHUP)
+    assert "given up" in waiting.communicate(timeout=PATIENCE_S)[1]
+    s.call("PING")
+    silent.close()
+
+
+# ── webhooks ──
+
+
+def test_a_webhook_is_signed(world):
+    assert_arrives(world.server, "hook", f"127.0.0.1:{world.hook.port}")
+    method, path, headers, body = world.hook.requests.pop()
+    assert (method, path) == ("POST", PLACE)
+    assert headers["X-Rollcall-Signature"] == "sha256=" + hmac.new(b"open-sesame", body, hashlib.sha256).hexdigest()
+    message = json.loads(body)
+    assert (message["notifier"], message["test"], message["id"]) == ("hook", True, headers["X-Rollcall-Id"])
+
+
+def test_a_webhook_that_fails(world):
+    world.hook.statuses = [500, 403, 302]
+    for status, why in ((500, "HTTP 500: you sent Basic ****"), (403, "another user, password or secret"), (302, "url should name where this leads to")):
+        status_, out, err = try_one(world.server, "hook")
+        assert status_ == 1 and f"< HTTP/1.0 {status} " in out and why in err
+        assert PLACE[1:20] not in out + err
+    assert_arrives(world.server, "hook", f"127.0.0.1:{world.hook.port}")
+    assert len(world.hook.requests) == 4, "a redirection was followed"
+    assert_fails(world.server, "closed", "Trying 127.0.0.1:1", "127.0.0.1:1: connection refused")
+    world.hook.requests.clear()
+
+
+def test_a_room_of_matrix(world):
+    world.hook.statuses = [500]
+    assert_fails(world.server, "room", "> Authorization: (hidden)\n", "HTTP 500")
+    method, path, headers, body = world.hook.requests.pop()
+    assert (method, path) == ("PUT", f"/rooms/!r:example.com/send/m.room.message/{headers['X-Rollcall-Id']}")
+    assert headers["Authorization"] == "Bearer open-sesame"
+    assert json.loads(body)["msgtype"] == "m.text"
+
+
+def test_a_message_that_is_refused_or_on_its_way_at_a_reload(server):
+    """What a check says keeps nobody from hearing the rest."""
+    hook = Hook()
+    s = server(config=f"[notify hook]\ntype = webhook\nurl = http://127.0.0.1:{hook.port}/\ngroup = 0\n")
+    s.call("REGISTER", "web", "10.0.0.1", 80, "ID", "a", "TTL", "1h", "CHECK", "ttl 1h")
+    s.call("REPORT", "web", "a", "PASSING")
+    s.call("REPORT", "web", "a", "CRITICAL", "GTUBE")
+    wait_until(lambda: len(hook.requests) == 2, what="it is told in other words")
+    assert [[e["why"] for e in json.loads(r[3])["events"] if e["id"]] for r in hook.requests] == [["ttl 1h: GTUBE"], [""]]
+    hook.is_open.clear()
+    s.call("REPORT", "web", "a", "PASSING")
+    wait_until(lambda: len(hook.requests) == 3, what="the end is on its way")
+    s.signal(signal.SIGHUP)
+    s.wait_log("event=reloaded")
+    hook.is_open.set()
+    wait_until(lambda: s.call("NOTIFY")[0][3] == 2, what="it has arrived")
+    assert len(hook.requests) == 3
+    hook.close()
+
+
+# ── this host ──
+
+
+def test_syslog(world):
+    assert_arrives(world.server, "log", world.log.getsockname())
+    line = world.log.recv(2000).decode()
+    assert line.startswith("<29>") and line.endswith(f" rollcalld[{world.server.pid}]: test message for log")
+
+
+def test_a_name_that_is_not_there(world):
+    assert_fails(world.server, "nix", "", "there is no section [notify nix]")
+
+
+PROGRAMS = """
+[notify tell]
+type = exec
+command = {folder}/tell one two
+[notify fail]
+type = exec
+command = /bin/false
+[notify letter]
+type = mail
+to = ops@example.com, root
+command = {folder}/sendmail --account ops
+"""
+
+
+def test_programs(server):
+    s = server(config=PROGRAMS, files={
+        "tell": '#!/bin/sh\necho "$1 $2 $ROLLCALL_NOTIFIER ${ROLLCALL_TEXT%%:*}" > "${0%/*}/told"\ncat >> "${0%/*}/told"\n',
+        "sendmail": '#!/bin/sh\necho "$*" > "${0%/*}/letter"\ncat >> "${0%/*}/letter"\n'})
+    os.chmod(s.path("tell"), 0o755)
+    os.chmod(s.path("sendmail"), 0o755)
+    assert_arrives(s, "tell", s.path("tell"))
+    with open(s.path("told"), encoding="utf-8") as f:
+        head, _empty, text, body = f.read().split("\n")
+    assert (head, text) == ("one two tell test message for tell", "Nothing has happened")
+    assert json.loads(body)["summary"] == "test message for tell"
+    assert_fails(s, "fail", "", "not delivered: exit 1")
+    assert_arrives(s, "letter", s.path("sendmail"))
+    with open(s.path("letter"), encoding="utf-8", newline="") as f:
+        arguments, _date, sender, text = f.read().split("\n", 3)
+    assert (arguments, sender) == ("--account ops -i -f rollcall@example.com ops@example.com root", "From: rollcall <rollcall@example.com>")
+    assert "\n\ntest message for letter\n" in text and "\r" not in text

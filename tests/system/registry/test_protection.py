@@ -1,0 +1,111 @@
+"""Mass failure and flapping: who is kept in the answers, who is kept out of them, for how long, and how it is seen."""
+
+import re
+import signal
+
+from dns_client import extended_error
+from listing import instance, state
+from waiting import stays, wait_until
+
+WEB = "web.service.local"
+N = 10
+GUARD = "[service web]\nprotect_threshold = 50\nprotect_time = {}\nanswer = all\n"
+ALL = sorted(f"10.0.0.{i}" for i in range(N))
+
+
+def register_all(s, ttl=2):
+    for i in range(N):
+        s.call("REGISTER", "web", f"10.0.0.{i}", 80, "ID", f"i{i}", "TTL", 60)
+    assert sorted(s.ask(WEB)) == ALL
+    for i in range(N if ttl != 60 else 0):
+        s.call("REGISTER", "web", f"10.0.0.{i}", 80, "ID", f"i{i}", "TTL", ttl)
+
+
+def guard_text(s):
+    return (extended_error(s.query(WEB, use_edns=0)) or (None, None))[1]
+
+
+def info(s, field):
+    return s.call("INFO", "registry")[field]
+
+
+def test_without_a_guard_all_vanish(server):
+    s = server(options={"dns.answer": "all"})
+    register_all(s)
+    wait_until(lambda: s.ask(WEB) == [], what="all have left")
+    assert s.call("LIST", "web") == []
+
+
+def test_leases_that_end_at_once_are_served_with_a_guard(server):
+    s = server(config=GUARD.format("1h"))
+    register_all(s)
+    wait_until(lambda: guard_text(s) == "guard: 10 registered, 0 passing, 10 served", what="the guard is on")
+    assert sorted(s.ask(WEB)) == ALL
+    assert 1 <= s.query(WEB).answer[0].ttl <= 5
+    assert state(s, "web", "i0") == "lost" and 1 <= instance(s, "web", "i0")["state_left"] <= 3600
+    assert info(s, "guards") == 1 and info(s, "guards_total") == 1 and info(s, "state_lost") == N
+    listing = s.cli("ls").stdout
+    assert re.search(r"web +10 +10 +10 lost, guarded for (1h|\d+[ms])", listing), listing
+    assert re.search(r"i0 .* lost (1h|\d+[ms])\S*, served", s.cli("ls", "web").stdout)
+    s.wait_log("event=guard_began service=web")
+
+
+def test_the_deadline_ends_a_guard(server):
+    s = server(config=GUARD.format("2s"))
+    register_all(s)
+    s.wait_log("event=guard_began service=web")
+    wait_until(lambda: s.ask(WEB) == [], what="the deadline ends it")
+    s.wait_log("event=guard_ended service=web")
+    wait_until(lambda: s.call("LIST", "web") == [], what="the lost ones are removed")
+    assert info(s, "guards") == 0
+
+
+def test_recovery_ends_it(server):
+    s = server(config=GUARD.format("1h"))
+    register_all(s)
+    wait_until(lambda: guard_text(s) is not None, what="the guard is on")
+    wait_until(lambda: state(s, "web", "i9") == "lost")
+    for i in range(N):
+        assert s.call("REGISTER", "web", f"10.0.0.{i}", 80, "ID", f"i{i}", "TTL", 60)[0] == f"i{i}"
+    assert guard_text(s) is None and sorted(s.ask(WEB)) == ALL
+    s.wait_log('why="no longer below protect_threshold"')
+
+
+def test_deregistration_of_all_is_an_empty_answer(server):
+    s = server(config=GUARD.format("1h"))
+    register_all(s)
+    wait_until(lambda: guard_text(s) is not None, what="the guard is on")
+    for i in range(N):
+        assert s.call("DEREGISTER", "web", f"i{i}") == 1
+    assert s.ask(WEB) == [] and s.call("LIST", "web") == []
+    register_all(s, ttl=60)
+    for i in range(N):
+        s.call("DEREGISTER", "web", f"i{i}")
+    assert s.ask(WEB) == []
+
+
+def test_a_reload_switches_it_off(server):
+    s = server(config=GUARD.format("1h"))
+    register_all(s)
+    wait_until(lambda: guard_text(s) is not None, what="the guard is on")
+    s.write("rollcalld.conf", GUARD.format("1h").replace("= 50", "= 0"))
+    s.signal(signal.SIGHUP)
+    wait_until(lambda: s.ask(WEB) == [], what="it is off")
+    s.wait_log('why="switched off"')
+
+
+def test_a_flapping_instance_is_held(server):
+    s = server(options={"health.flap_changes": 3, "health.flap_hold": 8})
+    s.call("REGISTER", "web", "10.0.0.1", 80, "ID", "a", "TTL", 0, "CHECK", "ttl 1h")
+    for _ in range(2):
+        s.call("REPORT", "web", "a", "PASSING")
+        s.call("REPORT", "web", "a", "CRITICAL")
+    s.call("REPORT", "web", "a", "PASSING")
+    assert state(s, "web", "a") == "held" and 1 <= instance(s, "web", "a")["state_left"] <= 8
+    assert re.search(r"^a .* held [1-8]s", s.cli("ls", "web").stdout, re.M)
+    assert info(s, "holds_total") == 1 and info(s, "state_held") == 1
+    s.wait_log('new=held why="flaps, hold 1 in a row')
+    stays(lambda: s.ask(WEB) == [], 1.0, "it is not served while it is held")
+    wait_until(lambda: s.ask(WEB) == ["10.0.0.1"], what="the hold is over")
+    s.call("REPORT", "web", "a", "CRITICAL")
+    assert instance(s, "web", "a")["state_left"] in range(9, 17)  # twice as long

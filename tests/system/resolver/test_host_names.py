@@ -1,0 +1,181 @@
+"""Instances that are registered by the name of their host: the server finds out what the name stands for, and serves that."""
+
+import json
+import os
+import struct
+
+import dns.message
+import dns.rcode
+import dns.rdatatype
+import dns.rrset
+import pytest
+import redis
+
+from http_client import ask
+from http_target import HttpTarget
+from upstream import Upstream, failed
+from waiting import wait_until
+
+
+class Zone:
+    """Answers from `names`, {"db.example": ["10.1.0.1", "2001:db8::1"], "alias.example": "db.example"}; what is not there does not
+    exist."""
+
+    def __init__(self, **names):
+        self.names = {f"{name}.example": addresses for name, addresses in names.items()}
+
+    def __call__(self, query):
+        question = query.question[0]
+        answer = dns.message.make_response(query, recursion_available=True)
+        name, addresses = question.name, self.names.get(question.name.to_text(omit_final_dot=True).lower())
+        if isinstance(addresses, str):
+            answer.answer.append(dns.rrset.from_text(name, 1, "IN", "CNAME", f"{addresses}."))
+            name, addresses = f"{addresses}.", self.names[addresses]
+        if addresses is None:
+            answer.set_rcode(dns.rcode.NXDOMAIN)
+        kind = dns.rdatatype.to_text(question.rdtype)
+        mine = [a for a in addresses or [] if (":" in a) == (kind == "AAAA")]
+        if mine:
+            answer.answer.append(dns.rrset.from_text_list(name, 1, "IN", kind, mine))
+        return answer
+
+
+def becomes(s, service, *addresses, kind="A"):
+    wait_until(lambda: sorted(s.ask(s.name(service), kind)) == sorted(addresses), what=f"{service} to be {addresses}")
+
+
+def listed(s, service):
+    (row,) = s.call("LIST", service)
+    return dict(zip(row[::2], row[1::2]))
+
+
+def test_however_it_is_registered(server):
+    zone = Zone(db=["10.1.0.1", "10.1.0.2", "2001:db8::1"], api="api-1.example", web=["10.1.0.4"], job=["10.1.0.5"])
+    zone.names["api-1.example"] = ["10.1.0.3"]
+    with Upstream(zone) as u:
+        s = server(options={"forward.upstreams": u.address, "registry.services_dir": "{folder}"},
+                   files={"job.json": json.dumps({"services": {"job": ["job.example:7"]}})})
+        assert s.call("REGISTER", "db", "db.example", 5432)[0] == "db-example-5432"
+        s.cli("register", "api", "api.example", 80)
+        assert ask(s, "PUT", "/v1/agent/service/register", '{"Name": "web", "Address": "web.example", "Port": 80}')[0] == 200
+        becomes(s, "db", "10.1.0.1", "10.1.0.2")
+        becomes(s, "db", "2001:db8::1", kind="AAAA")
+        becomes(s, "api", "10.1.0.3")
+        becomes(s, "web", "10.1.0.4")
+        becomes(s, "job", "10.1.0.5")
+        answer = s.query(s.name("db"), "SRV")
+        assert [str(r) for r in answer.answer[0]] == ["0 1 5432 db-example-5432.db.service.local."]
+        assert sorted(str(r) for records in answer.additional for r in records) == ["10.1.0.1", "10.1.0.2", "2001:db8::1"]
+        assert s.call("PICK", "db") == ["10.1.0.1", 5432, "db-example-5432"]
+        assert (listed(s, "db")["address"], listed(s, "db")["resolved"]) == ("db.example", ["10.1.0.1", "10.1.0.2", "2001:db8::1"])
+        assert "10.1.0.1\tdb-example-5432.db.service.local" in s.cli("export", "--format", "hosts").stdout
+        assert '"address": "db.example"' in s.cli("export", "--format", "services").stdout
+        (node,) = json.loads(ask(s, "GET", "/v1/catalog/service/web")[2])
+        assert node["ServiceAddress"] == "web.example"
+
+
+def test_it_follows_the_name(server):
+    zone = Zone(db=["10.1.0.1"])
+    with Upstream(zone) as u:
+        s = server(options={"forward.upstreams": u.address})
+        s.call("REGISTER", "db", "db.example", 5432, "TTL", "1h")
+        becomes(s, "db", "10.1.0.1")
+        u.behave = failed("SERVFAIL")
+        wait_until(lambda: listed(s, "db")["unresolved"] == "no name server could tell", what="a lookup has failed")
+        assert s.ask("db.service.local") == ["10.1.0.1"] and s.call("INFO", "hosts")["names_unresolved"] == 1
+        zone.names["db.example"] = ["10.1.0.2"]
+        u.behave = zone
+        becomes(s, "db", "10.1.0.2")
+        del zone.names["db.example"]
+        becomes(s, "db")
+        assert (listed(s, "db")["served"], listed(s, "db")["unresolved"]) == (0, "there is no such name")
+        assert "there is no such name" in s.cli("ls", "db").stdout
+        assert len(s.wait_log("event=host_unresolved")) == 2 and len(s.wait_log("event=host_resolved")) == 1
+
+
+def test_names_of_ours_are_refused(server):
+    s = server(options={"dns.domain": "service.local, corp.example"})
+    for name in ("web.service.local", "CORP.example"):
+        with pytest.raises(redis.ResponseError, match="this server answers for that name itself"):
+            s.call("REGISTER", "api", name, 80)
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="a name server in resolv.conf has port 53")
+def test_it_never_asks_itself(server):
+    """The only name server that the host has is this one: nobody is asked, and nothing goes round."""
+    s = server(options={"forward.upstreams": "{folder}/resolv.conf, 127.0.0.64:53"}, dns="127.0.0.64:53",
+               files={"resolv.conf": "nameserver 127.0.0.64\n"})
+    s.call("REGISTER", "me", "localhost", 80)
+    becomes(s, "me", "127.0.0.1")
+    queries = s.call("INFO", "dns")["queries"]
+    s.call("REGISTER", "db", "db.example", 5432)
+    wait_until(lambda: listed(s, "db")["unresolved"], what="it is told")
+    assert s.call("INFO", "dns")["queries"] == queries
+
+
+def test_checks_go_where_the_name_leads(server):
+    with HttpTarget() as target, Upstream(Zone(web=["127.0.0.1"])) as u:
+        s = server(options={"forward.upstreams": u.address})
+        s.call("REGISTER", "web", "web.example", target.port, "CHECK", f"http://:{target.port}/ interval=100ms")
+        becomes(s, "web", "127.0.0.1")
+        assert listed(s, "web")["state"] == "passing"
+
+
+def test_upstreams_by_name(server):
+    """Whom to ask for that name is in /etc/resolv.conf, or as here the answer in /etc/hosts."""
+    with Upstream(Zone(www=["10.2.0.1"], db=["10.1.0.1"])) as u:
+        port = u.address.split(":")[1]
+        s = server(options={"forward.upstreams": f"localhost:{port}", "forward example.upstreams": u.address})
+        wait_until(lambda: s.dns.rcode("www.test") == "NXDOMAIN", what="the upstream is known")
+        assert s.ask("www.example") == ["10.2.0.1"]
+        s.call("REGISTER", "db", "db.example", 5432)
+        becomes(s, "db", "10.1.0.1")
+
+
+def test_answers_of_enemies(server):
+    """Too many addresses, those of nobody, loops, and no DNS at all: what is of use is taken, and the server lives."""
+    def many(query):
+        return Zone(x=[f"10.{i // 250}.{i % 250}.1" for i in range(3000)] + [f"2001:db8::{i:x}" for i in range(1, 2000)])(query)
+
+    def loop(query):
+        answer = dns.message.make_response(query)
+        answer.answer = [dns.rrset.from_text(query.question[0].name, 1, "IN", "CNAME", "y.example."),
+                         dns.rrset.from_text("y.example.", 1, "IN", "CNAME", "x.example.")]
+        return answer
+
+    def truncated(query):
+        answer = many(query)
+        if query.transport == "udp":
+            return struct.pack("!H", query.id) + b"\x83\x80" + query.to_wire()[4:]
+        return answer
+
+    for behave, expected in ((truncated, [f"10.0.{i}.1" for i in range(8)]), (loop, []), (Zone(x=["0.0.0.0", "::", "224.0.0.1"]), []),
+                             (lambda q: q.to_wire()[:2] + b"\x81\x80" + b"\xff" * 500, [])):
+        with Upstream(behave) as u:
+            s = server(options={"forward.upstreams": u.address, "dns.max_answers": 100})
+            s.call("REGISTER", "web", "x.example", 80)
+            wait_until(lambda: listed(s, "web")["resolved"] or listed(s, "web")["unresolved"], what="the lookup is over")
+            becomes(s, "web", *expected)
+            s.stop()
+
+
+def test_the_name_is_what_is_stored(server):
+    zone = Zone(db=["10.1.0.1"])
+    with Upstream(zone) as u:
+        s = server(options={"forward.upstreams": u.address, "store.type": "sqlite", "store.path": "{folder}/db"})
+        s.call("REGISTER", "db", "db.example", 5432, "TTL", 0)
+        becomes(s, "db", "10.1.0.1")
+        zone.names["db.example"] = ["10.1.0.2"]
+        s.restart()
+        becomes(s, "db", "10.1.0.2")
+
+
+def test_each_node_of_a_cluster_resolves(cluster):
+    with Upstream(Zone(db=["10.1.0.1"])) as one, Upstream(Zone(db=["10.1.0.2"])) as other:
+        c = cluster(nodes=1, options={"forward.upstreams": one.address})
+        c.add("other", options={"forward.upstreams": other.address})
+        c[0].call("REGISTER", "db", "db.example", 5432)
+        becomes(c[0], "db", "10.1.0.1")
+        becomes(c[1], "db", "10.1.0.2")
+        assert c[1].call("DEREGISTER", "db", "db-example-5432") == 1
+        becomes(c[0], "db")

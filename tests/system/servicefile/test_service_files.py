@@ -1,0 +1,264 @@
+"""Service files: what is in the folder is served, a moment after it changes; what is wrong changes nothing and is said."""
+
+import json
+import shutil
+import signal
+import subprocess
+import time
+
+import pytest
+import redis
+
+from source_tree import source_path
+from waiting import PATIENCE_S, wait_until
+
+FOLDER = "services.d"
+A = "10.0.0.5:8080"
+
+
+def text(**services):
+    return json.dumps({"services": services})
+
+
+@pytest.fixture
+def site(server, tmp_path):
+    """site({"web.json": text(web=[A])}) starts a server on a folder with these files."""
+    def make(files=None, **options):
+        folder = tmp_path / FOLDER
+        folder.mkdir()
+        for name, content in (files or {}).items():
+            (folder / name).write_text(content)
+        s = server(options={"registry.services_dir": str(folder), **options})
+        s.services = folder
+        return s
+    return make
+
+
+def addresses(s, service):
+    return sorted(s.ask(f"{service}.service.local", "A"))
+
+
+def becomes(s, service, expected):
+    wait_until(lambda: addresses(s, service) == expected, what=f"{service} to be {expected}")
+
+
+def info(s):
+    return s.call("INFO", "services")["service_files"], s.call("INFO", "services")["service_files_in_error"], \
+        s.call("INFO", "services")["service_file_instances"]
+
+
+def put(path, content):
+    """As editors do: a temporary, then a rename."""
+    other = path.with_name("." + path.name + ".tmp")
+    other.write_text(content)
+    other.rename(path)
+
+
+def listed(s, service):
+    rows = s.call("LIST", service)
+    return {row[1]: dict(zip(row[::2], row[1::2])) for row in rows}
+
+
+def test_files_are_served_from_the_first_question_on(site):
+    s = site({"web.json": text(web=[A, "[2001:db8::1]:80"]), "db.json": json.dumps(
+        {"service": {"name": "db", "id": "d1", "address": "10.0.0.7", "port": 5432, "tags": ["main"],
+                     "weights": {"passing": 3}}}), "notes.txt": "{", ".hidden.json": "{"})
+    assert addresses(s, "web") == ["10.0.0.5"]
+    assert addresses(s, "main.db") == ["10.0.0.7"]
+    assert info(s) == (2, 0, 3)
+    one = listed(s, "db")["d1"]
+    assert (one["file"], one["left"], one["weight"]) == ("db.json", None, 3)
+    assert "file db.json" in s.cli("ls", "db").stdout
+    assert json.loads(s.cli("--json", "ls", "web").stdout)[0]["file"] == "web.json"
+
+
+@pytest.mark.parametrize("write", [put, lambda path, content: path.write_text(content)])
+def test_a_change_holds_a_moment_later(site, write):
+    s = site({"web.json": text(web=[A])})
+    write(s.services / "web.json", text(web=["10.0.0.6:80", "10.0.0.7:80"]))
+    becomes(s, "web", ["10.0.0.6", "10.0.0.7"])
+    write(s.services / "new.json", text(new=[A]))
+    becomes(s, "new", ["10.0.0.5"])
+    (s.services / "web.json").unlink()
+    becomes(s, "web", [])
+    assert addresses(s, "new") == ["10.0.0.5"]
+    s.wait_log("file=web.json is=gone")
+
+
+def test_changes_are_watched(site):
+    """Where the server cannot watch, it looks every five seconds: then each change but the first would wait for so long."""
+    s = site({"web.json": text(web=[A])})
+    waited_s = []
+    for i in range(8):
+        begin = time.monotonic()
+        put(s.services / "web.json", text(web=[f"10.0.0.{i + 6}:80"]))
+        becomes(s, "web", [f"10.0.0.{i + 6}"])
+        waited_s.append(time.monotonic() - begin)
+    assert min(waited_s[1:]) < 3, waited_s
+
+
+def test_a_broken_file_keeps_what_it_said(site):
+    s = site({"web.json": text(web=[A]), "x.json": text(x=[A])})
+    put(s.services / "web.json", '{"services": {\n"web": ["10.0.0.6:80",\n"10.0.0.7:port"]}}')
+    s.wait_log('why="web.json:3: services.web[1]: port \\"port\\": a number from 0 to 65535 is expected" '
+               'now="what the file said before holds"')
+    put(s.services / "x.json", text(x=["10.0.0.9:1"]))
+    becomes(s, "x", ["10.0.0.9"])
+    assert addresses(s, "web") == ["10.0.0.5"]
+    assert info(s) == (2, 1, 2)
+    put(s.services / "web.json", text(web=["10.0.0.6:80"]))
+    becomes(s, "web", ["10.0.0.6"])
+    assert info(s) == (2, 0, 2)
+
+
+def test_a_file_that_is_wrong_at_the_start_is_said_and_others_are_served(site):
+    s = site({"web.json": text(web=[A]), "bad.json": '{"services": [{"nmae": "x"}]}'})
+    assert addresses(s, "web") == ["10.0.0.5"]
+    s.wait_log('bad.json:1: services[0].nmae: unknown key of a service; did you mean \\"name\\"?" now="nothing of the file holds"')
+
+
+def test_minus_t_refuses_what_a_start_only_tells(site):
+    s = site({"web.json": text(web=[A])})
+    command = [*s.command, "-t"]
+    assert subprocess.run(command, capture_output=True, timeout=PATIENCE_S).returncode == 0
+    (s.services / "b.json").write_text('{"services": [\n{"name": "x"}]}')
+    (s.services / "z.json").write_text(text(web=[A]))
+    done = subprocess.run(command, capture_output=True, text=True, timeout=PATIENCE_S)
+    assert done.returncode == 1
+    assert "b.json:2: services[0]: \"address\" is missing" in done.stderr
+    assert subprocess.run([*command, "-o", "registry.services_dir="], capture_output=True, timeout=PATIENCE_S).returncode == 0
+    assert "z.json:1: instance \"10-0-0-5-8080\" of service \"web\" is in web.json:1 already" in done.stderr
+
+
+def test_a_folder_that_comes_goes_and_comes_again(site):
+    s = site({"web.json": text(web=[A])})
+    shutil.rmtree(s.services)
+    becomes(s, "web", [])
+    s.wait_log("event=services_dir")
+    s.services.mkdir()
+    put(s.services / "web.json", text(web=["10.0.0.6:80"]))
+    becomes(s, "web", ["10.0.0.6"])
+    # another folder under the same name
+    other = s.services.with_name("other")
+    other.mkdir()
+    (other / "web.json").write_text(text(web=["10.0.0.7:80"]))
+    s.services.rename(s.services.with_name("old"))
+    other.rename(s.services)
+    becomes(s, "web", ["10.0.0.7"])
+    put(s.services / "web.json", text(web=["10.0.0.8:80"]))
+    becomes(s, "web", ["10.0.0.8"])
+
+
+def test_a_volume_of_kubernetes_is_swapped(site):
+    s = site()
+    for version, address in (("..1", "10.0.0.1:80"), ("..2", "10.0.0.2:80")):
+        (s.services / version).mkdir()
+        (s.services / version / "web.json").write_text(text(web=[address]))
+    (s.services / "..data").symlink_to("..1")
+    (s.services / "web.json").symlink_to("..data/web.json")
+    becomes(s, "web", ["10.0.0.1"])
+    (s.services / "..tmp").symlink_to("..2")
+    (s.services / "..tmp").rename(s.services / "..data")
+    shutil.rmtree(s.services / "..1")
+    becomes(s, "web", ["10.0.0.2"])
+
+
+def test_a_file_that_cannot_be_read_keeps_what_it_said(site):
+    s = site({"web.json": text(web=[A])})
+    (s.services / "web.json").unlink()
+    (s.services / "web.json").mkdir()  # root reads any file, but nobody reads a folder
+    s.wait_log("web.json: this is no regular file")
+    assert addresses(s, "web") == ["10.0.0.5"]
+    assert info(s) == (1, 1, 1)
+    (s.services / "web.json").rmdir()
+    becomes(s, "web", [])
+
+
+def test_of_two_files_the_first_by_name_has_an_instance(site):
+    s = site({"b.json": text(web=[{"id": "x", "address": "10.0.0.2", "port": 1}])})
+    put(s.services / "a.json", text(web=[{"id": "x", "address": "10.0.0.1", "port": 1}]))
+    becomes(s, "web", ["10.0.0.1"])
+    s.wait_log("is in a.json:1 already, which comes first\" now=\"the rest of the file holds\"")
+    assert info(s) == (2, 1, 1)
+    (s.services / "a.json").unlink()
+    becomes(s, "web", ["10.0.0.2"])
+    assert info(s) == (1, 0, 1)
+
+
+def test_hangup_reads_them_again_with_the_new_options(server, tmp_path):
+    (tmp_path / "one").mkdir()
+    (tmp_path / "two").mkdir()
+    (tmp_path / "one" / "web.json").write_text(json.dumps({"service": {"name": "web", "port": 80}}))
+    (tmp_path / "two" / "web.json").write_text(text(web=["10.0.0.9:80"]))
+    config = "[registry]\nservices_dir = {}\nservices_address = {}\n"
+    s = server(config=config.format(tmp_path / "one", "10.0.0.1"))
+    assert addresses(s, "web") == ["10.0.0.1"]
+    s.write("rollcalld.conf", config.format(tmp_path / "one", "10.0.0.2"))
+    s.signal(signal.SIGHUP)
+    becomes(s, "web", ["10.0.0.2"])
+    s.write("rollcalld.conf", config.format(tmp_path / "two", "10.0.0.2"))
+    s.signal(signal.SIGHUP)
+    becomes(s, "web", ["10.0.0.9"])
+    put(tmp_path / "two" / "web.json", text(web=["10.0.0.8:80"]))
+    becomes(s, "web", ["10.0.0.8"])
+
+
+def test_the_file_wins_over_who_registers(site):
+    s = site()
+    s.call("REGISTER", "web", "10.0.0.1", 80, "ID", "x", "TTL", "30")
+    put(s.services / "web.json", text(web=[{"id": "x", "address": "10.0.0.2", "port": 80}]))
+    becomes(s, "web", ["10.0.0.2"])
+    for words in (("REGISTER", "web", "10.0.0.1", 80, "ID", "x"), ("DEREGISTER", "web", "x")):
+        with pytest.raises(redis.ResponseError, match="is defined by web.json: change it there"):
+            s.call(*words)
+    assert s.call("REGISTER", "web", "10.0.0.2", 80, "ID", "x", "TTL", "30")[:2] == ["x", 0]
+    assert s.call("RENEW", "web", "x") == 0
+    s.call("DRAIN", "web", "x")
+    assert addresses(s, "web") == []
+    s.call("DRAIN", "web", "x", "OFF")
+    assert addresses(s, "web") == ["10.0.0.2"]
+    (s.services / "web.json").unlink()
+    becomes(s, "web", [])
+    s.call("REGISTER", "web", "10.0.0.1", 80, "ID", "x")
+    assert addresses(s, "web") == ["10.0.0.1"]
+    assert "file" not in listed(s, "web")["x"]
+
+
+def test_a_keeper_lives_with_the_file(site):
+    s = site({"web.json": text(web=[{"id": "x", "address": "127.0.0.1", "port": 80}])})
+    run = ["run", "--service", "web", "--id", "x", "-a", "127.0.0.1", "--wait-port", "0"]
+    done = s.cli(*run, "-p", 80, "--", "true")
+    assert "registered web x, permanent" in done.stderr
+    assert addresses(s, "web") == ["127.0.0.1"]
+    done = s.cli(*run, "-p", 81, "--", "true", check=False)
+    assert done.returncode == 1 and "is defined by web.json" in done.stderr
+
+
+def test_a_static_name_wins(site, tmp_path):
+    zone = tmp_path / "zone"
+    zone.write_text("$TTL 60\nweb A 192.0.2.1\n")
+    s = site({"web.json": text(web=[A], api=[A])}, **{"dns.zone_file": str(zone)})
+    assert addresses(s, "api") == ["10.0.0.5"]
+    assert addresses(s, "web") == ["192.0.2.1"]
+    s.wait_log('web.json:1: service \\"web\\": a static name of the zone is equal')
+    assert info(s) == (1, 1, 1)
+
+
+def test_instances_of_files_are_checked(site):
+    s = site({"web.json": json.dumps({"service": {"name": "web", "id": "x", "address": "127.0.0.1", "port": 1,
+                                                  "check": {"ttl": "10s",
+                                                            "deregister_critical_service_after": "1s"}}})})
+    assert addresses(s, "web") == []
+    s.call("REPORT", "web", "x", "PASSING")
+    assert addresses(s, "web") == ["127.0.0.1"]
+    s.wait_log("to remove the instance (deregister_critical_service_after) means nothing")
+
+
+def test_the_sample_is_good(server, tmp_path):
+    source = source_path("contrib", FOLDER)
+    folder = tmp_path / FOLDER
+    shutil.copytree(source, folder)
+    assert list(folder.glob("*.json"))
+    s = server(options={"registry.services_dir": str(folder)})
+    files, bad, instances = info(s)
+    assert files == len(list(folder.glob("*.json"))) and bad == 0 and instances > 0

@@ -1,0 +1,396 @@
+"""A disk that fails, fills up, is slow or read-only: writes are refused, everything else goes on, and when it heals so do
+the writes. And files that are not ours."""
+
+import contextlib
+import errno
+import os
+import random
+import sqlite3
+import subprocess
+import threading
+
+import pytest
+
+import fault_disk
+from fault_disk import SHORT
+from http_target import HttpTarget
+from listing import instance, state
+from resp_client import Error, RespClient
+from rollcall_server import LEASE_S, ServerError
+from store_kills import Kills, choose_seed, faulty_server, judge, new_server, slow_down, steer
+from waiting import PATIENCE_S, wait_until
+
+NAME = "web.service.local"
+
+
+@pytest.fixture(autouse=True)
+def needs_a_faulty_disk():
+    missing = fault_disk.why_not()
+    if missing:
+        pytest.fail(missing) if os.environ.get("ROLLCALL_TESTS_REQUIRED") else pytest.skip(missing)
+
+
+@contextlib.contextmanager
+def running(server):
+    """Started; its end is checked."""
+    try:
+        yield server.start()
+        server.stop()
+    finally:
+        if server.is_running():
+            server.kill()
+        server.clean()
+
+
+@pytest.fixture
+def faulty():
+    """(server, disk) with one instance "a" that has been acknowledged."""
+    server, disk = faulty_server(seed=1)
+    with running(server):
+        server.call("REGISTER", "web", "10.0.0.1", 80, "ID", "a", "TTL", "10m")
+        yield server, disk
+
+
+def call(server, *words):
+    """The reply; an error as a resp_client.Error."""
+    with RespClient((server.registry_host, server.registry_port)) as client:
+        return client.call(*words)
+
+
+def is_refused(reply):
+    return isinstance(reply, Error) and reply.startswith("UNAVAILABLE")
+
+
+def again(server, *words):
+    """Until it is taken."""
+    return wait_until(lambda: not isinstance(reply := call(server, *words), Error) and [reply], what=f"{words} is taken")[0]
+
+
+# ── faults that come and go ──
+
+@pytest.mark.parametrize("op, error", [("write", errno.EIO), ("write", errno.ENOSPC), ("write", errno.EROFS), ("write", SHORT),
+                                       ("sync", errno.EIO), ("sync", errno.ENOSPC)],
+                         ids=lambda v: v if isinstance(v, str) else errno.errorcode.get(v, "short"))
+def test_writes_are_refused_and_everything_else_goes_on(faulty, op, error):
+    s, disk = faulty
+    before = call(s, "LIST", "web")[0]
+    revision = s.redis().info("registry")["revision"]
+    disk.fail(op, error)
+    for words in (("REGISTER", "web", "10.0.0.2", 80, "ID", "b", "TTL", "10m"),
+                  ("REGISTER", "web", "10.0.0.9", 99, "ID", "a", "TTL", "10m"),
+                  ("DRAIN", "web", "a"), ("DEREGISTER", "web", "a"), ("DEREGISTER", "web", "a", "HOLD", "1m")):
+        reply = call(s, *words)
+        assert is_refused(reply), (words, reply)
+        assert s.ask(NAME, "A") == ["10.0.0.1"]
+        assert call(s, "RENEW", "web", "a") == 600
+        assert call(s, "REGISTER", "web", "10.0.0.1", 80, "ID", "a", "TTL", "10m")[:2] == ["a", 600]  # a renewal
+    assert disk.faults(op) > 0
+    after = call(s, "LIST", "web")
+    assert len(after) == 1
+    assert [f for f, g in zip(after[0], before) if f != g and not isinstance(f, int)] == []
+    assert s.redis().info("registry")["revision"] == revision
+    disk.heal()
+    again(s, "REGISTER", "web", "10.0.0.2", 80, "ID", "b", "TTL", "10m")
+    assert again(s, "REGISTER", "web", "10.0.0.9", 99, "ID", "a", "TTL", "10m")[2] > revision
+    assert call(s, "DRAIN", "web", "b") > 0
+    s.kill()
+    s.expected_status = 0
+    s.start()
+    assert s.ask(NAME, "A") == ["10.0.0.9"]
+    assert [instance(s, "web", i)["state"] for i in "ab"] == ["passing", "draining"]
+
+
+def test_a_refused_registration_leaves_no_service(faulty):
+    s, disk = faulty
+    disk.fail("sync", errno.EIO)
+    assert is_refused(call(s, "REGISTER", "other", "10.0.0.2", 80))
+    assert [x[1] for x in call(s, "LIST")] == ["web"]
+    assert s.query("other.service.local", "A").rcode() == 3
+
+
+def test_a_pipeline_is_refused_as_a_whole_and_in_order(faulty):
+    s, disk = faulty
+    disk.fail("write", errno.ENOSPC)
+    with RespClient((s.registry_host, s.registry_port)) as c:
+        for n in range(200):
+            c.send("REGISTER", "many", f"10.1.0.{n}", 80, "ID", f"i{n}")
+            c.send("RENEW", "web", "a")
+        replies = [c.read() for _ in range(400)]
+    assert all(map(is_refused, replies[::2])) and replies[1::2] == [600] * 200
+    disk.heal()
+    again(s, "REGISTER", "many", "10.1.0.1", 80, "ID", "i1")
+    assert len(call(s, "LIST", "many")) == 1
+
+
+def test_leases_end_while_the_disk_fails(faulty):
+    """The end of a lease cannot be refused: it is served no more, and removed once the disk takes it."""
+    s, disk = faulty
+    call(s, "REGISTER", "web", "10.0.0.2", 80, "ID", "b", "TTL", "3s")
+    assert sorted(s.ask(NAME, "A")) == ["10.0.0.1", "10.0.0.2"]
+    disk.fail("sync", errno.EIO)
+    wait_until(lambda: s.ask(NAME, "A") == ["10.0.0.1"])
+    assert state(s, "web", "b") == "lost"
+    disk.heal()
+    wait_until(lambda: instance(s, "web", "b") is None)
+
+
+def test_a_slow_disk_holds_up_writes_and_nothing_else(faulty):
+    s, disk = faulty
+    disk.slow("sync", 3)
+    replies = []
+    writer = threading.Thread(target=lambda: replies.append(call(s, "REGISTER", "web", "10.0.0.2", 80, "ID", "b")))
+    writer.start()
+    answered = 0
+    while writer.is_alive():
+        assert "10.0.0.1" in s.ask(NAME, "A") and call(s, "RENEW", "web", "a") == 600
+        answered += 1
+    writer.join()
+    assert replies[0][0] == "b" and answered > 5, (replies, answered)
+    disk.heal()
+
+
+def test_a_disk_that_hangs_keeps_nobody_in_the_answers(faulty):
+    """Who registers waits, but a lease that ends and a check that fails take effect within seconds."""
+    s, disk = faulty
+    with HttpTarget() as target:
+        s.call("REGISTER", "web", "10.0.0.2", 80, "ID", "ends", "TTL", "4s")
+        s.call("REGISTER", "web", "10.0.0.3", 80, "ID", "fails", "TTL", "10m", "CHECK",
+               f"http://127.0.0.1:{target.port}/ interval=100ms timeout=20s fall=1")
+        wait_until(lambda: len(s.ask(NAME, "A")) == 3)
+        disk.slow("sync", 60)
+        target.status = 500
+        replies = []
+        writer = threading.Thread(target=lambda: replies.append(call(s, "REGISTER", "web", "10.0.0.4", 80, "ID", "new")))
+        writer.start()
+        wait_until(lambda: s.ask(NAME, "A") == ["10.0.0.1"], what="the dead to leave the answers")
+        assert not replies and (state(s, "web", "ends"), state(s, "web", "fails")) == ("lost", "critical")
+        assert "does not answer" in s.call("INFO", "store")["store_failing"]
+        disk.heal()
+        writer.join(PATIENCE_S)
+        assert replies[0][0] == "new"
+        wait_until(lambda: instance(s, "web", "ends") is None)
+        wait_until(lambda: s.call("INFO", "store")["store_failing"] == "")
+        s.kill()
+        s.expected_status = 0
+        s.start()
+        assert [instance_id(x) for x in call(s, "LIST", "web")] == ["a", "fails", "new"]
+
+
+def test_faults_while_it_starts(faulty):
+    """It says why and ends; the file is as good as before."""
+    s, disk = faulty
+    s.stop()
+    for op, error in (("open", errno.EIO), ("open", errno.EACCES), ("write", errno.ENOSPC)):
+        disk.fail(op, error)
+        with pytest.raises(ServerError) as refusal:
+            s.start()
+        assert disk.path in str(refusal.value) and "status 1" in str(refusal.value), refusal.value
+        disk.heal()
+    s.start()
+    assert s.ask(NAME, "A") == ["10.0.0.1"]
+
+
+@pytest.mark.seconds(300)
+def test_kills_while_the_disk_fails():
+    number = choose_seed()
+    server, disk = faulty_server(number)
+    seen = judge(Kills(random.Random(number), disk=disk, server=server, steer=steer), number, 6)
+    assert seen["refused"] > 0 and disk.all_faults() > 0
+
+
+@pytest.mark.seconds(300)
+def test_power_failures():
+    """What was not synced is lost in part: no acknowledged write may be among it."""
+    number = choose_seed()
+    server, disk = faulty_server(number, keeps_synced=True)
+    seen = judge(Kills(random.Random(number), disk=disk, server=server, steer=slow_down), number, 6)
+    assert seen["sectors lost"] > 0
+
+
+class Worst:
+    """Chance at its worst: nothing survives that was not synced."""
+
+    @staticmethod
+    def random():
+        return 1.0
+
+    @staticmethod
+    def choice(sizes):
+        return sizes[0]  # as written: a file that has grown with nothing in it
+
+
+def test_a_failed_sync_takes_no_later_write_with_it():
+    """A sync that fails loses what was written before it, for good: also what was never acknowledged, such as the mark of
+    being alive. Nothing that comes later may depend on it."""
+    server, disk = faulty_server(seed=1, keeps_synced=True)
+    with running(server) as s:
+        s.call("REGISTER", "web", "10.0.0.1", 80, "ID", "a", "TTL", "10m")
+        written = disk.calls("write")
+        wait_until(lambda: disk.calls("write") > written, what="the mark of being alive is written")
+        disk.fail("sync", errno.EIO)
+        assert is_refused(call(s, "REGISTER", "web", "10.0.0.2", 80, "ID", "b", "TTL", "10m"))
+        disk.heal()
+        again(s, "REGISTER", "web", "10.0.0.3", 80, "ID", "c", "TTL", "10m")
+        s.kill()
+        s.expected_status = 0
+        disk.cut_power(Worst)
+        s.start()
+        assert [instance_id(x) for x in call(s, "LIST", "web")] == ["a", "c"]
+
+
+# ── disks and files as they are ──
+
+def start_fails(server, *words):
+    """It ends with status 1 and a text with all the words in it."""
+    try:
+        with pytest.raises(ServerError) as refusal:
+            server.start()
+    finally:
+        if server.is_running():
+            server.kill()
+    text = str(refusal.value)
+    assert "status 1" in text, text
+    for word in words:
+        assert word.lower() in text.lower(), f"no {word!r} in {text}"
+
+
+@pytest.fixture
+def small_disk(tmp_path):
+    """A file system of 1 MB that a test may fill."""
+    folder = tmp_path / "disk"
+    folder.mkdir()
+    if os.geteuid() != 0 or subprocess.run(["mount", "-t", "tmpfs", "-o", "size=1m", "rollcall-test", folder],
+                                           capture_output=True, check=False).returncode != 0:
+        pytest.skip("a small file system cannot be mounted here: that needs root")
+    yield folder
+    subprocess.run(["umount", "-l", folder], check=True)
+
+
+def fill(path):
+    """Until there is no room."""
+    with open(path, "wb", buffering=0) as filler, contextlib.suppress(OSError):
+        while filler.write(bytes(4096)) > 0:
+            pass
+
+
+def test_a_full_disk(small_disk):
+    with running(new_server(options={"store.path": f"{small_disk}/registry.db"})) as s:
+        s.call("REGISTER", "web", "10.0.0.1", 80, "ID", "a")
+        fill(small_disk / "filler")
+        taken, reply = [], None
+        while not is_refused(reply) and len(taken) < 5000:
+            reply = call(s, "REGISTER", "many", "10.1.0.1", 80, "ID", f"i{len(taken)}", "META", "k", "v" * 200)
+            if not isinstance(reply, Error):
+                taken.append(reply[0])
+        assert is_refused(reply), reply
+        assert s.ask(NAME, "A") == ["10.0.0.1"] and call(s, "RENEW", "web", "a") == LEASE_S
+        os.unlink(small_disk / "filler")
+        taken.append(again(s, "REGISTER", "many", "10.1.0.1", 80, "ID", "after")[0])
+        s.kill()
+        s.expected_status = 0
+        s.start()
+        assert [instance_id(x) for x in call(s, "LIST", "many")] == taken
+        assert s.ask(NAME, "A") == ["10.0.0.1"]
+
+
+def instance_id(item):
+    return dict(zip(item[::2], item[1::2]))["id"]
+
+
+def test_a_start_on_a_full_disk(small_disk):
+    """There is a file, but no room for the log and the shared memory beside it."""
+    path = f"{small_disk}/registry.db"
+    with running_without_end(new_server(options={"store.path": path})) as s:
+        s.call("REGISTER", "web", "10.0.0.1", 80)
+    fill(small_disk / "filler")
+    try:
+        start_fails(s, f"{path}: no space is left for it")
+        os.unlink(small_disk / "filler")
+        with running_without_end(s):
+            assert s.ask(NAME, "A") == ["10.0.0.1"]
+    finally:
+        s.clean()
+
+
+def test_a_read_only_disk(small_disk):
+    path = f"{small_disk}/registry.db"
+    with running(new_server(options={"store.path": path})) as s:
+        s.call("REGISTER", "web", "10.0.0.1", 80)
+    subprocess.run(["mount", "-o", "remount,ro", small_disk], check=True)
+    s = new_server(options={"store.path": path})
+    try:
+        start_fails(s, path, "read-only")
+    finally:
+        s.clean()
+        subprocess.run(["mount", "-o", "remount,rw", small_disk], check=True)
+
+
+def test_a_folder_that_is_not_there():
+    s = new_server(options={"store.path": "{folder}/missing/too/registry.db"})
+    try:
+        start_fails(s, s.path("missing/too/registry.db"))
+    finally:
+        s.clean()
+
+
+def corrupt(path):
+    with open(path, "r+b") as f:
+        f.seek(16)
+        f.write(os.urandom(os.path.getsize(path) - 16))
+
+
+def not_a_database(path):
+    with open(path, "wb") as f:
+        f.write(b"[server]\nworkers = 1\n" * 500)
+
+
+def of_somebody_else(path):
+    os.unlink(path)
+    with contextlib.closing(sqlite3.connect(path)) as db, db:
+        db.execute("CREATE TABLE addresses (name TEXT)")
+        db.execute("INSERT INTO addresses VALUES ('not ours')")
+
+
+def of_a_later_version(path):
+    with contextlib.closing(sqlite3.connect(path)) as db, db:
+        version = db.execute("PRAGMA user_version").fetchone()[0]
+        assert version > 0
+        db.execute(f"PRAGMA user_version = {version + 1}")
+
+
+@pytest.mark.parametrize("spoil", [corrupt, not_a_database, of_somebody_else, of_a_later_version])
+def test_a_file_that_is_not_ours(spoil):
+    """It is named, and nothing in it is changed."""
+    s = new_server()
+    path = s.path("registry.db")
+    try:
+        with running_without_end(s):
+            s.call("REGISTER", "web", "10.0.0.1", 80)
+        spoil(path)
+        with open(path, "rb") as f:
+            before = f.read()
+        start_fails(s, path)
+        with open(path, "rb") as f:
+            assert f.read() == before
+    finally:
+        s.clean()
+
+
+@contextlib.contextmanager
+def running_without_end(server):
+    yield server.start()
+    server.stop()
+
+
+def test_a_second_server_on_the_same_file():
+    first = new_server()
+    second = new_server(options={"store.path": first.path("registry.db")})
+    with running(first):
+        first.call("REGISTER", "web", "10.0.0.1", 80)
+        try:
+            start_fails(second, first.path("registry.db"))
+        finally:
+            second.clean()
+        assert first.ask(NAME, "A") == ["10.0.0.1"]
+        first.call("REGISTER", "web", "10.0.0.2", 80)
+        assert len(call(first, "LIST", "web")) == 2

@@ -1,0 +1,291 @@
+"""A server that comes back on its file: who is served at once, who starts anew, and what stays as it was."""
+
+import contextlib
+import json
+import signal
+import socket
+import sqlite3
+
+import pytest
+
+from http_target import HttpTarget
+from listing import check, instance, state
+from store_kills import new_server
+from waiting import sometimes, wait_until
+
+NAME = "web.service.local"
+LEASE_S = 300
+
+
+@pytest.fixture
+def store_server():
+    """One with a file."""
+    s = new_server()
+    s.start()
+    yield s
+    if s.is_running():
+        s.stop()
+    s.clean()
+
+
+def age(server, seconds):
+    """As if the server had last run that long before it did."""
+    with contextlib.closing(sqlite3.connect(server.path("registry.db"))) as db, db:
+        db.execute("UPDATE server SET alive_ms = alive_ms - ?1, boot_ms = boot_ms - ?1", (seconds * 1000,))
+
+
+def come_back(server, after_s=0, kill=False):
+    if kill:
+        server.kill()
+        server.process = None
+    server.stop()
+    if after_s:
+        age(server, after_s)
+    server.expected_status = 0
+    server.start()
+
+
+def rows(server, service="web"):
+    return [dict(zip(item[::2], item[1::2])) for item in server.call("LIST", service)]
+
+
+@pytest.fixture
+def checked(store_server):
+    """(server, target): "a" and "b", both passing by an http check of a target that now answers nobody, so that what is
+    served after a restart is not served because of a check that has run."""
+    s = store_server
+    with HttpTarget() as target:
+        spec = f"http://127.0.0.1:{target.port}/ interval=10m timeout=10m"
+        s.call("REGISTER", "web", "10.0.0.1", 80, "ID", "a", "TTL", f"{LEASE_S}s", "CHECK", spec)
+        s.call("REGISTER", "web", "10.0.0.2", 80, "ID", "b", "TTL", f"{LEASE_S}s", "CHECK", spec)
+        wait_until(lambda: state(s, "web", "a") == state(s, "web", "b") == "passing")
+        target.delay_s = 60
+        yield s, target
+        target.delay.set()
+
+
+@pytest.mark.parametrize("kill", [False, True])
+def test_passing_before_is_served_by_the_first_answer(checked, kill):
+    s, target = checked
+    come_back(s, LEASE_S // 2, kill)
+    assert sorted(s.ask(NAME, "A")) == ["10.0.0.1", "10.0.0.2"]
+    assert target.counts == {200: 2}, "a check was answered after the restart"
+    assert [r["state"] for r in rows(s)] == ["passing", "passing"]
+
+
+def test_a_check_that_fails_after_a_restart_takes_it_out(checked):
+    """What was believed is believed no longer than anybody would be: `fall` failures, as if it had been checked all along."""
+    s, target = checked
+    s.call("REGISTER", "web", "10.0.0.3", 80, "ID", "c", "CHECK",
+           f"http://127.0.0.1:{target.port}/ interval=100ms timeout=5s fall=2")
+    target.delay.set()
+    wait_until(lambda: state(s, "web", "c") == "passing")
+    target.status = 500
+    come_back(s)
+    wait_until(lambda: state(s, "web", "c") == "critical")
+
+
+def test_an_absence_longer_than_the_lease_starts_anew(checked):
+    s, target = checked
+    come_back(s, LEASE_S + 1)
+    assert s.ask(NAME, "A") == []
+    assert [(r["id"], r["state"]) for r in rows(s)] == [("a", "starting"), ("b", "starting")]
+    target.delay.set()
+    wait_until(lambda: sorted(s.ask(NAME, "A")) == ["10.0.0.1", "10.0.0.2"])
+
+
+def test_the_lease_of_each_decides(checked):
+    s, target = checked
+    s.call("REGISTER", "web", "10.0.0.2", 80, "ID", "b", "TTL", "10m", "CHECK",
+           f"http://127.0.0.1:{target.port}/ interval=10m timeout=10m")
+    assert state(s, "web", "b") == "passing"
+    come_back(s, LEASE_S + 1)
+    assert s.ask(NAME, "A") == ["10.0.0.2"]
+
+
+def test_critical_starts_anew(store_server):
+    s = store_server
+    s.call("REGISTER", "web", "10.0.0.1", 80, "ID", "bad", "CHECK", "ttl 1h")
+    s.call("REGISTER", "web", "10.0.0.2", 80, "ID", "warned", "CHECK", "ttl 1h")
+    s.call("REPORT", "web", "bad", "CRITICAL", "out of memory")
+    s.call("REPORT", "web", "warned", "WARNING")
+    assert s.ask(NAME, "A") == ["10.0.0.2"]
+    come_back(s)
+    assert {r["id"]: r["state"] for r in rows(s)} == {"bad": "starting", "warned": "warning"}
+    assert s.ask(NAME, "A") == ["10.0.0.2"]
+    assert check(s, "web", "bad")[0] == "none"
+
+
+def test_what_a_check_decided_last_is_what_counts(store_server):
+    """Changes of state are stored, too."""
+    s = store_server
+    s.call("REGISTER", "web", "10.0.0.1", 80, "ID", "a", "CHECK", "ttl 1h")
+    for word in ("PASSING", "CRITICAL"):
+        s.call("REPORT", "web", "a", word)
+    come_back(s, kill=True)
+    assert s.ask(NAME, "A") == []
+    s.call("REPORT", "web", "a", "PASSING")
+    come_back(s, kill=True)
+    assert s.ask(NAME, "A") == ["10.0.0.1"]
+
+
+@pytest.mark.parametrize("kill", [False, True])
+def test_what_stays_as_it_was(store_server, kill):
+    s = store_server
+    words = ["WEIGHT", 7, "PRIORITY", 3, "TAG", "blue", "TAG", "v 2", "META", "k", "a=b \u00fc\n\"x\"", "META", "empty", "",
+             "PORT", "metrics", "9100", "PORT", "log", "514/udp", "TTL", "10m"]
+    s.call("REGISTER", "Web_1", "10.0.0.1,2001:db8::1", 80, "ID", "full", *words)
+    for n in (5, 3, 9):
+        s.call("REGISTER", "web", f"10.0.0.{n}", 80, "ID", f"i{n}")
+    s.call("REGISTER", "web", "10.0.0.7", 80, "ID", "forever", "TTL", 0)
+    s.call("DRAIN", "web", "i3")
+    s.call("REGISTER", "web", "10.0.0.55", 81, "ID", "i5")  # replaced: keeps its place
+    s.call("REGISTER", "web", "10.0.0.8", 80, "ID", "gone")
+    s.call("DEREGISTER", "web", "gone", "HOLD", "10m")
+    before, full = rows(s), rows(s, "web-1")
+    services = [x[1] for x in s.call("LIST")]
+    revision = s.redis().info("registry")["revision"]
+    come_back(s, LEASE_S // 2, kill)
+    assert s.redis().info("registry")["revision"] >= revision
+    assert [x[1] for x in s.call("LIST")] == services == ["Web_1", "web"]
+    shown = ("id", "address", "port", "state", "weight", "priority", "tags", "meta", "ports", "lease", "checks")
+    for old, new in zip(before + full, rows(s) + rows(s, "web-1"), strict=True):
+        assert {k: new[k] for k in shown} == {k: old[k] for k in shown}
+        # its full time anew: 150 s less, if it had gone on
+        assert new["left"] is None if new["id"] == "forever" else new["lease"] - 100 < new["left"] <= new["lease"]
+    assert [r["id"] for r in rows(s)] == ["i5", "i3", "i9", "forever"]
+    assert state(s, "web", "i3") == "draining"
+    with pytest.raises(Exception, match="is held for"):
+        s.call("REGISTER", "web", "10.0.0.8", 80, "ID", "gone")
+    assert s.call("REGISTER", "web", "10.0.0.10", 80, "ID", "new")[2] > revision
+    assert s.call("DRAIN", "web", "i3", "OFF") == 0 and state(s, "web", "i3") == "passing"
+
+
+def test_draining_and_permanent_ones_after_a_long_absence(store_server):
+    s = store_server
+    s.call("REGISTER", "web", "10.0.0.1", 80, "ID", "forever", "TTL", 0)
+    s.call("REGISTER", "web", "10.0.0.2", 80, "ID", "draining")
+    s.call("DRAIN", "web", "draining")
+    come_back(s, 86400)
+    assert [(r["id"], r["state"]) for r in rows(s)] == [("forever", "passing"), ("draining", "draining")]
+    assert s.ask(NAME, "A") == ["10.0.0.1"]
+
+
+def test_a_hold_ends_by_the_clock(store_server):
+    """Time that the server was away counts for a hold."""
+    s = store_server
+    s.call("REGISTER", "web", "10.0.0.1", 80, "ID", "a")
+    s.call("DEREGISTER", "web", "a", "HOLD", "10m")
+    s.stop()
+    with contextlib.closing(sqlite3.connect(s.path("registry.db"))) as db, db:
+        assert db.execute("UPDATE hold SET until_ms = until_ms - 600000").rowcount == 1
+    s.start()
+    assert s.call("REGISTER", "web", "10.0.0.1", 80, "ID", "a")[0] == "a"
+
+
+def test_leases_that_nobody_renews_end_after_a_restart(store_server):
+    s = store_server
+    s.call("REGISTER", "web", "10.0.0.1", 80, "ID", "a", "TTL", "4s")
+    come_back(s)
+    assert s.ask(NAME, "A") == ["10.0.0.1"] and 1 <= instance(s, "web", "a")["left"] <= 4
+    wait_until(lambda: instance(s, "web", "a") is None)
+    come_back(s)
+    assert instance(s, "web", "a") is None
+
+
+def test_revisions_go_on_when_nothing_is_left(store_server):
+    s = store_server
+    s.call("REGISTER", "web", "10.0.0.1", 80, "ID", "a")
+    s.call("DEREGISTER", "web", "a")
+    revision = s.redis().info("registry")["revision"]
+    come_back(s, kill=True)
+    assert s.call("REGISTER", "web", "10.0.0.1", 80, "ID", "a")[2] > revision
+
+
+# ── what files define ──
+
+@pytest.fixture
+def defined(tmp_path):
+    """(server, target): "a" and "b" of a service file, passing; the target then answers nobody. "b" drains."""
+    folder = tmp_path / "services.d"
+    folder.mkdir()
+    s = new_server(options={"registry.services_dir": str(folder)})
+    with HttpTarget() as target:
+        spec = f"http://127.0.0.1:{target.port}/ interval=10m timeout=10m"
+        (folder / "web.json").write_text(json.dumps({"services": {"web": [
+            {"id": id, "address": f"10.0.0.{n}", "port": 80, "check": spec} for n, id in enumerate("abc", 1)]}}))
+        s.start()
+        wait_until(lambda: [state(s, "web", id) for id in "abc"] == ["passing"] * 3)
+        s.call("DRAIN", "web", "b")
+        target.delay_s = 60
+        yield s, folder / "web.json"
+        target.delay.set()
+        s.stop()
+        s.clean()
+
+
+@pytest.mark.parametrize("kill", [False, True])
+def test_instances_of_files_are_served_at_once_too(defined, kill):
+    s, path = defined
+    wait_until(lambda: s.call("INFO", "store")["store_waiting"] == 0)  # nobody waited for the notes to be on the disk
+    come_back(s, LEASE_S // 2, kill)
+    assert sorted(s.ask(NAME, "A")) == ["10.0.0.1", "10.0.0.3"]
+    assert [r["state"] for r in rows(s)] == ["passing", "draining", "passing"]
+
+
+def test_instances_of_files_start_anew_after_a_long_absence(defined):
+    s, path = defined
+    come_back(s, 86400)
+    assert s.ask(NAME, "A") == []
+    assert [r["state"] for r in rows(s)] == ["starting", "draining", "starting"]
+
+
+def test_what_no_file_defines_any_more_is_forgotten(defined):
+    s, path = defined
+    content = json.loads(path.read_text())
+    del content["services"]["web"][0]
+    path.write_text(json.dumps(content))
+    come_back(s)
+    assert [r["id"] for r in rows(s)] == ["b", "c"]
+    s.stop()
+    with contextlib.closing(sqlite3.connect(s.path("registry.db"))) as db:
+        assert sorted(id for id, in db.execute("SELECT id FROM placed")) == ["b", "c"]
+    s.expected_status = 0
+    s.start()
+
+
+def test_what_leaves_its_file_is_forgotten_at_once(defined):
+    """Else a drain of then would be that of an instance of the same id in the file of a later start."""
+    s, path = defined
+    before = path.read_text()
+    path.write_text('{"services": {}}')
+    wait_until(lambda: rows(s) == [])
+    s.stop()
+    path.write_text(before)
+    s.expected_status = 0
+    s.start()
+    assert [r["state"] for r in rows(s)] == ["starting"] * 3
+
+
+def test_nobody_is_let_in_while_the_store_is_closed(store_server):
+    """The last commits may take as long as the disk does; who comes meanwhile shall go to another server, not wait."""
+    s = store_server
+
+    def is_refused():
+        try:
+            with socket.create_connection((s.registry_host, s.registry_port), 1):
+                return False
+        except ConnectionRefusedError:
+            return True
+
+    def is_refused_before_the_end():
+        with contextlib.closing(sqlite3.connect(s.path("registry.db"), isolation_level=None)) as db:
+            db.execute("BEGIN IMMEDIATE")  # the last mark waits for two seconds
+            s.signal(signal.SIGTERM)
+            wait_until(is_refused)
+            has_waited = "store_failing" not in s.log()
+            db.execute("COMMIT")
+        s.stop()
+        return has_waited or not s.start()
+
+    sometimes(is_refused_before_the_end)

@@ -1,0 +1,53 @@
+"""The soak's driver, as short as it gets: does it run, write what it saw, and notice a store that loses everything?"""
+
+import os
+import subprocess
+import sys
+
+import pytest
+
+from source_tree import source_path
+
+pytestmark = pytest.mark.about_others
+
+
+def soak(build, results, *words):
+    return subprocess.run([sys.executable, "-B", source_path("tests/soak/run"), "--build", build, "--results", results, *words],
+                          capture_output=True, text=True, timeout=280, check=False)
+
+
+def build_folder(tmp_path, wrapper=None):
+    """A folder with the programs where the driver looks for them."""
+    (tmp_path / "tests/lib/fakes").mkdir(parents=True)
+    os.symlink(os.path.realpath(os.environ["ROLLCALL"]), tmp_path / "rollcall")
+    os.symlink(os.path.realpath(os.environ["FAULT_DISK_SO"]), tmp_path / "tests/lib/fakes/libfault_disk.so")
+    server = os.path.realpath(os.environ["ROLLCALLD"])
+    if wrapper is None:
+        os.symlink(server, tmp_path / "rollcalld")
+    else:
+        (tmp_path / "rollcalld").write_text(wrapper.format(server=server))
+        (tmp_path / "rollcalld").chmod(0o755)
+    return str(tmp_path)
+
+
+@pytest.mark.seconds(300)
+def test_all_parts(tmp_path):
+    results = tmp_path / "RESULTS.md"
+    parts = [word for part in ("kills", "faults", "power", "churn") for word in ("--only", part)]
+    done = soak(build_folder(tmp_path / "build"), str(results), "--kills", "3", "--minutes", "0.05", *parts)
+    assert done.returncode == 0, done.stdout + done.stderr
+    text = results.read_text()
+    for part in ("kills", "faults", "power", "churn"):
+        assert f"\n## {part}\n" in text and f"{part}: all is well" in done.stderr
+    slow = ("| writes answered a second |", "| slowest answer of DNS, ms |")  # the machine may have other things to do
+    assert [line for line in text.splitlines() if "not met" in line and not line.startswith(slow)] == []
+    assert "begins: " in (tmp_path / "build/soak.log").read_text()
+
+
+@pytest.mark.seconds(300)
+def test_a_store_that_loses_everything_is_noticed(tmp_path):
+    results = tmp_path / "RESULTS.md"
+    build = build_folder(tmp_path / "build", '#!/bin/sh\nexec {server} "$@" -o store.type=memory\n')
+    done = soak(build, str(results), "--only", "kills", "--kills", "2")
+    assert done.returncode == 1
+    assert "kills: FAILED" in done.stderr and "**not met**" in results.read_text()

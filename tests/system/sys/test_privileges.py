@@ -1,0 +1,92 @@
+"""What the server may do: port 53 without root, root given up, system calls filtered. That everything works under the filter, all
+other tests show: tests/lib/python/rollcall_server.py has it on, and strict."""
+
+import os
+import random
+import signal
+import subprocess
+import tempfile
+
+import pytest
+
+from tools import Tool
+
+NOBODY = 65534
+PACKAGED = 61234  # the user rollcall, as these tests have it
+UNIT = os.path.join(os.path.dirname(os.environ["ROLLCALLD"]), "contrib/systemd/rollcalld.service")
+needs_root = pytest.mark.skipif(os.geteuid() != 0, reason="only root can become somebody else")
+
+
+def port_53():
+    """On an address of this test alone."""
+    return ".".join(["127", *(str(random.randint(1, 254)) for _ in range(3))]) + ":53"
+
+
+def is_filtering(s):
+    return "built without a filter" not in s.log()  # as with sanitizers
+
+
+def assert_is_confined(s, user):
+    with open(f"/proc/{s.pid}/status", encoding="ascii") as f:
+        status = dict(line.rstrip("\n").split(":\t", 1) for line in f if ":\t" in line)
+    assert set(status["Uid"].split()) == set(status["Gid"].split()) == {str(user)}
+    assert [int(status[of], 16) for of in ("CapEff", "CapPrm", "CapInh", "CapAmb")] == [0, 0, 0, 0]
+    assert status["NoNewPrivs"] == "1"
+    assert status["Seccomp"] == ("2" if is_filtering(s) else "0")
+
+
+def assert_serves(s):
+    s.call("REGISTER", "web", "10.0.0.1", 80)
+    assert s.ask("web.service.local") == ["10.0.0.1"]
+
+
+@needs_root
+def test_root_becomes_the_user_of_the_packages(server, tmp_path):
+    """In a view of its own on /etc, where that user exists."""
+    for name, line in (("passwd", f"rollcall:x:{PACKAGED}:{PACKAGED}::/:/usr/sbin/nologin"), ("group", f"rollcall:x:{PACKAGED}:")):
+        with open(f"/etc/{name}", encoding="utf-8") as f:
+            others = [other for other in f.read().splitlines() if not other.startswith("rollcall:")]
+        (tmp_path / name).write_text("\n".join([*others, line, ""]), encoding="utf-8")
+    mount = f"mount --bind {tmp_path}/passwd /etc/passwd && mount --bind {tmp_path}/group /etc/group"
+    if subprocess.run(["unshare", "--mount", "sh", "-c", mount], check=False).returncode != 0:
+        pytest.skip("this root may not mount")
+    with tempfile.TemporaryDirectory(prefix="rollcall-lib-") as above:
+        os.chmod(above, 0o755)  # as /var/lib: everybody may look, root may write
+        s = server(dev=False, dns=port_53(), options={"server.user": "", "server.state_dir": f"{above}/state"},
+                   through=["unshare", "--mount", "sh", "-c", f'{mount} && exec "$@"', "sh"])
+        assert_is_confined(s, PACKAGED)
+        assert_serves(s)
+        assert os.stat(f"{above}/state/registry.db").st_uid == PACKAGED
+        s.stop()
+
+
+@needs_root
+def test_port_53_takes_one_capability_which_does_not_stay(open_program, server):
+    as_nobody = ["setpriv", f"--reuid={NOBODY}", f"--regid={NOBODY}", "--clear-groups"]
+    capability = ["--inh-caps=+net_bind_service", "--ambient-caps=+net_bind_service"]
+    s = server(dns=port_53(), through=["sh", "-c", f'chown {NOBODY} . && exec "$@"', "sh", *as_nobody, *capability])
+    assert_is_confined(s, NOBODY)
+    assert_serves(s)
+
+
+def test_the_first_script_needs_a_restart(server):
+    """The filter of a server without scripts lets nobody start a program."""
+    s = server(config="")
+    if not is_filtering(s):
+        pytest.skip("this build filters nothing")
+    s.write("rollcalld.conf", "[script disk]\ncommand = /bin/true\n")
+    s.signal(signal.SIGHUP)
+    s.wait_log("needs a restart: the sandbox of a server without them runs no program")
+    assert_serves(s)
+
+
+def test_without_a_sandbox_nothing_is_taken_away(server):
+    s = server(options={"server.sandbox": "no"})
+    with open(f"/proc/{s.pid}/status", encoding="ascii") as f, open("/proc/self/status", encoding="ascii") as own:
+        kept = ("CapPrm", "NoNewPrivs", "Seccomp:")
+        assert [line for line in f if line.startswith(kept)] == [line for line in own if line.startswith(kept)]
+
+
+def test_the_unit_leaves_little_to_whoever_breaks_in():
+    """At most 2.0 of 10, as systemd counts; a unit that says nothing has 9.6."""
+    Tool("systemd-analyze").accepts("security", "--offline=true", "--threshold=20", UNIT)
