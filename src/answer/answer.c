@@ -42,12 +42,12 @@ static size_t reply_limit(const struct question *q, bool is_tcp, size_t cap)
     return limit < cap ? limit : cap;
 }
 
-static bool has_keepalive(const struct reply *y)
+static bool has_keepalive(const struct response *y)
 {
     return (y->q->extras & QUESTION_KEEPALIVE) != 0 && y->rq->is_tcp && y->rq->tcp_keepalive != 0;
 }
 
-static bool has_cookie(const struct reply *y)
+static bool has_cookie(const struct response *y)
 {
     return (y->q->extras & QUESTION_COOKIE) != 0;
 }
@@ -58,13 +58,13 @@ static size_t subnet_option_len(const struct question *q)
 }
 
 /* Of those that are never left out. */
-__attribute__((noinline)) static size_t options_len(const struct reply *y)
+__attribute__((noinline)) static size_t options_len(const struct response *y)
 {
     return (has_cookie(y) ? COOKIE_OPTION_LEN : 0) + (has_keepalive(y) ? KEEPALIVE_LEN : 0) + subnet_option_len(y->q);
 }
 
 /* Sets what changes while the answer is written. */
-static inline void reply_begin(struct reply *y, size_t cap)
+static inline void reply_begin(struct response *y, size_t cap)
 {
     const struct question *q = y->q;
     y->at = y->packet + (q->end != 0 ? q->end : DNS_HEADER_LEN);
@@ -80,7 +80,7 @@ static inline void reply_begin(struct reply *y, size_t cap)
     y->ede_len = 0;
 }
 
-static void put_ede(struct reply *y, const uint8_t *ede, size_t len)
+static void put_ede(struct response *y, const uint8_t *ede, size_t len)
 {
     if ((size_t)(y->limit - y->at) < len)
         return;
@@ -88,7 +88,7 @@ static void put_ede(struct reply *y, const uint8_t *ede, size_t len)
     y->at += len;
 }
 
-static void put_subnet(struct reply *y)
+static void put_subnet(struct response *y)
 {
     const struct question *q = y->q;
     size_t len = subnet_option_len(q);
@@ -101,7 +101,7 @@ static void put_subnet(struct reply *y)
 }
 
 /* Behind the OPT that was just written. */
-__attribute__((noinline)) static void put_options(struct reply *y)
+__attribute__((noinline)) static void put_options(struct response *y)
 {
     uint8_t *options = y->at;
     if (has_cookie(y) && (size_t)(y->limit - y->at) >= COOKIE_OPTION_LEN) {
@@ -122,7 +122,7 @@ __attribute__((noinline)) static void put_options(struct reply *y)
     wire_put16(options - 2, (uint16_t)(y->at - options));
 }
 
-static inline void put_opt(struct reply *y)
+static inline void put_opt(struct response *y)
 {
     static const uint8_t plain[DNS_OPT_LEN] = {0, 0, DNS_OPT, DNS_UDP_MAX >> 8, DNS_UDP_MAX & 0xff};
     uint8_t *opt = y->at;
@@ -137,7 +137,7 @@ static inline void put_opt(struct reply *y)
         put_options(y);
 }
 
-static inline size_t reply_finish(struct reply *y)
+static inline size_t reply_finish(struct response *y)
 {
     const struct question *q = y->q;
     uint8_t *packet = y->packet; /* a local one is not loaded again after each write */
@@ -156,7 +156,7 @@ static inline size_t reply_finish(struct reply *y)
 
 /* NOTAUTH with the query's TSIG, unsigned, error BADKEY (RFC 8945 section 5.2.1): we hold no keys. TSIG must be the
  * last record, so OPT is written first. */
-static size_t answer_tsig(struct reply *y)
+static size_t answer_tsig(struct response *y)
 {
     uint8_t record[2 * DNS_NAME_MAX + DNS_RR_FIXED + TSIG_FIXED];
     const uint8_t *query = y->packet + y->q->tsig_at;
@@ -188,7 +188,7 @@ static size_t answer_tsig(struct reply *y)
     return reply_finish(y);
 }
 
-static void refuse(struct reply *y, uint16_t rcode, const uint8_t *ede, uint8_t len)
+static void refuse(struct response *y, uint16_t rcode, const uint8_t *ede, uint8_t len)
 {
     y->rcode = rcode;
     y->ede = ede;
@@ -196,14 +196,14 @@ static void refuse(struct reply *y, uint16_t rcode, const uint8_t *ede, uint8_t 
 }
 
 /* Rare, so it is counted where it happens. */
-static void fail(struct reply *y, const uint8_t *ede, uint8_t len)
+static void fail(struct response *y, const uint8_t *ede, uint8_t len)
 {
     refuse(y, DNS_SERVFAIL, ede, len);
     counter_add(&y->reader->counters.servfail, 1);
 }
 
 /* Somebody else answers. */
-static size_t leave(struct reply *y, struct answer_item *item)
+static size_t leave(struct response *y, struct answer_item *item)
 {
     item->outside = item->len;
     item->is_ra = y->ra != 0;
@@ -211,7 +211,7 @@ static size_t leave(struct reply *y, struct answer_item *item)
 }
 
 /* The answer of q's name is wanted, or other clusters are asked. */
-__attribute__((noinline, cold)) static size_t answer_later(struct reply *y, struct answer_item *item)
+__attribute__((noinline, cold)) static size_t answer_later(struct response *y, struct answer_item *item)
 {
     const struct question *q = y->q;
     if (item->elsewhere != NULL) {
@@ -230,7 +230,7 @@ __attribute__((noinline, cold)) static size_t answer_later(struct reply *y, stru
 }
 
 /* The name is in none of our domains, or in a part that another cluster has: that is for whoever may ask us. */
-__attribute__((noinline)) static size_t answer_outside(struct reply *y, struct answer_item *item)
+__attribute__((noinline)) static size_t answer_outside(struct response *y, struct answer_item *item)
 {
     if (item->for_outside == OUTSIDE_IS_FORWARDED || world_is_of_cluster(y->world, y->q->exact, y->q->name_len))
         return leave(y, item);
@@ -242,13 +242,13 @@ __attribute__((noinline)) static size_t answer_outside(struct reply *y, struct a
 }
 
 /* The name may be that of an address, which has a node only while it is asked for. */
-__attribute__((noinline)) static size_t answer_address(struct reply *y, struct answer_item *item)
+__attribute__((noinline)) static size_t answer_address(struct response *y, struct answer_item *item)
 {
     return reply_is_unasked(y, NULL) ? answer_later(y, item) : answer_outside(y, item);
 }
 
 /* The name is in none of our nodes. */
-static size_t answer_nobody(struct reply *y, struct answer_item *item)
+static size_t answer_nobody(struct response *y, struct answer_item *item)
 {
     const struct question *q = y->q;
     const struct world_domain *d = world_domain_of(y->world, q->exact, q->name_len);
@@ -262,7 +262,7 @@ static size_t answer_nobody(struct reply *y, struct answer_item *item)
     return reply_finish(y);
 }
 
-static size_t answer_name(struct reply *y, const struct reply_set *from, struct answer_item *item)
+static size_t answer_name(struct response *y, const struct reply_set *from, struct answer_item *item)
 {
     if (from->node == NULL)
         return answer_nobody(y, item);
@@ -288,7 +288,7 @@ static bool is_known(const struct answer_item *item, const struct question *q)
 }
 
 /* A client that is who it says can do what is asked of it here: come again with the cookie, or by TCP. */
-__attribute__((cold, noinline)) static size_t answer_shortly(struct reply *y)
+__attribute__((cold, noinline)) static size_t answer_shortly(struct response *y)
 {
     if (has_cookie(y))
         y->rcode = DNS_BADCOOKIE;
@@ -298,7 +298,7 @@ __attribute__((cold, noinline)) static size_t answer_shortly(struct reply *y)
 }
 
 /* What answer_name is not for. */
-__attribute__((cold, noinline)) static size_t answer_odd(struct reply *y)
+__attribute__((cold, noinline)) static size_t answer_odd(struct response *y)
 {
     const struct question *q = y->q;
     if ((q->flags & DNS_OPCODE_MASK) != 0)
@@ -321,7 +321,7 @@ __attribute__((cold, noinline)) static size_t answer_odd(struct reply *y)
 }
 
 /* A server that does not yet know all that is registered denies nothing. */
-__attribute__((cold, noinline)) static size_t answer_early(struct reply *y)
+__attribute__((cold, noinline)) static size_t answer_early(struct response *y)
 {
     fail(y, ede_not_ready, sizeof(ede_not_ready));
     return reply_finish(y);
@@ -334,7 +334,7 @@ struct tally {
     uint32_t nodata, truncated, dropped, cold, outside;
 };
 
-static void tally_reply(struct tally *t, const struct reply *y)
+static void tally_reply(struct tally *t, const struct response *y)
 {
     t->rcode[y->rcode]++;
     t->nodata += y->rcode == DNS_NOERROR && y->n_answers == 0 && (y->flags & DNS_TC) == 0;
@@ -369,7 +369,7 @@ struct pending {
     struct question q;
 };
 
-struct batch {
+struct answer_batch {
     struct answer_reader *reader;
     const struct answer_request *rq;
     const struct world *world;
@@ -382,7 +382,7 @@ struct batch {
 };
 
 /* True: this stranger has had its share of answers. */
-__attribute__((noinline)) static bool is_limited(const struct batch *b, const struct answer_item *item,
+__attribute__((noinline)) static bool is_limited(const struct answer_batch *b, const struct answer_item *item,
                                                  struct pending *p)
 {
     if (is_known(item, &p->q))
@@ -407,7 +407,7 @@ __attribute__((noinline)) static void judge_subnet(const struct world *w, const 
     q->extras &= (uint8_t)~QUESTION_SUBNET;
 }
 
-static void read_question(const struct batch *b, const struct answer_item *item, struct pending *p, uint64_t key)
+static void read_question(const struct answer_batch *b, const struct answer_item *item, struct pending *p, uint64_t key)
 {
     p->kind = PENDING_SILENT;
     if (item->len < DNS_HEADER_LEN || (item->packet[2] & (DNS_QR >> 8)) != 0)
@@ -436,7 +436,7 @@ static bool is_ours(const struct world *w, const struct question *q)
 }
 
 /* See enum answers_view. */
-__attribute__((noinline, cold)) static void apply_view(struct batch *b, enum answers_view view)
+__attribute__((noinline, cold)) static void apply_view(struct answer_batch *b, enum answers_view view)
 {
     for (size_t i = 0; i < b->n; i++) {
         struct pending *p = &b->pending[i];
@@ -447,7 +447,7 @@ __attribute__((noinline, cold)) static void apply_view(struct batch *b, enum ans
     }
 }
 
-static void match_node(const struct batch *b, struct pending *p)
+static void match_node(const struct answer_batch *b, struct pending *p)
 {
     const struct question *q = &p->q;
     if (p->from.node == NULL)
@@ -459,7 +459,7 @@ static void match_node(const struct batch *b, struct pending *p)
 }
 
 /* To the bodies for the regions of the clients, where it matters who asks. */
-__attribute__((noinline)) static void enter_regions(struct batch *b)
+__attribute__((noinline)) static void enter_regions(struct answer_batch *b)
 {
     struct reply_set *entered[ANSWER_BATCH];
     size_t n = 0;
@@ -473,7 +473,7 @@ __attribute__((noinline)) static void enter_regions(struct batch *b)
         reply_spill(b->reader, entered[i]);
 }
 
-static void choose_set(struct batch *b, size_t i)
+static void choose_set(struct answer_batch *b, size_t i)
 {
     if (i >= b->n)
         return;
@@ -482,7 +482,7 @@ static void choose_set(struct batch *b, size_t i)
         reply_choose(b->reader, &p->from, p->q.type);
 }
 
-static void write_answer(struct batch *b, struct tally *t, size_t i)
+static void write_answer(struct answer_batch *b, struct tally *t, size_t i)
 {
     struct answer_item *item = &b->items[i];
     struct pending *p = &b->pending[i];
@@ -491,7 +491,7 @@ static void write_answer(struct batch *b, struct tally *t, size_t i)
         item->len = 0;
         return;
     }
-    struct reply y; /* the fields one by one: clearing them all at once costs more than an answer's header */
+    struct response y; /* the fields one by one: clearing them all at once costs more than an answer's header */
     y.reader = b->reader;
     y.rq = b->rq;
     y.world = b->world;
@@ -530,7 +530,7 @@ void answer_batch(struct answer_reader *r, const struct answer_request *rq, stru
     must(n <= ANSWER_BATCH);
     const uint64_t key = r->answers->key; /* a local one, so that what the hash makes of it is made once a batch */
     uint64_t lag_ms = atomic_load_explicit(&r->answers->lease_lag_ms, memory_order_relaxed);
-    struct batch b;
+    struct answer_batch b;
     b.reader = r;
     b.rq = rq;
     enum answers_view view = atomic_load_explicit(&r->answers->view, memory_order_relaxed);

@@ -23,7 +23,7 @@ static const struct chaos_name *chaos_find(const struct question *q)
     return NULL;
 }
 
-void answer_chaos(struct reply *y)
+void answer_chaos(struct response *y)
 {
     const struct chaos_name *name = chaos_find(y->q);
     bool is_text = y->q->type == DNS_TXT || y->q->type == DNS_ANY;

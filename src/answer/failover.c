@@ -20,7 +20,7 @@ static bool asks_for_somebody(const struct question *q, bool is_denied)
 
 /* What led here by a CNAME is asked for by its own name: others have the alias, too, if they are configured alike. It
  * must be in a domain as long as that of its target. `elsewhere`: of any alignment. */
-static bool leave(struct reply *y, const void *elsewhere)
+static bool leave(struct response *y, const void *elsewhere)
 {
     struct elsewhere where;
     struct dns_name name = {.len = (uint8_t)(y->q->end - DNS_HEADER_LEN - 4)};
@@ -39,7 +39,7 @@ static const void *of_body(const struct answer_body *body)
     return body_place(body, body->ede + body->ede_len);
 }
 
-bool reply_goes_elsewhere(struct reply *y, const struct answer_body *body)
+bool reply_goes_elsewhere(struct response *y, const struct answer_body *body)
 {
     return asks_for_somebody(y->q, body->is_nxdomain) && leave(y, of_body(body));
 }
@@ -51,7 +51,7 @@ static bool is_service_name(const struct question *q, const struct world_domain 
     return q->exact[1] == '_' || q->name_len == 1U + q->exact[0] + d->apex.len;
 }
 
-bool reply_nobody_goes_elsewhere(struct reply *y, const struct world_domain *d)
+bool reply_nobody_goes_elsewhere(struct response *y, const struct world_domain *d)
 {
     const struct question *q = y->q;
     uint64_t key = y->reader->answers->key;

@@ -20,7 +20,7 @@ struct denied {
 };
 
 /* True: other clusters are asked before. */
-__attribute__((noinline)) static bool tell_ede(struct reply *y, const struct answer_body *body)
+__attribute__((noinline)) static bool tell_ede(struct response *y, const struct answer_body *body)
 {
     y->ede = body_place(body, body->ede);
     y->ede_len = body->ede_len;
@@ -29,7 +29,7 @@ __attribute__((noinline)) static bool tell_ede(struct reply *y, const struct ans
 }
 
 /* The name is q's, folded, and stands at `name_at` in the packet. */
-static void put_denial(struct reply *y, const struct world_domain *d, const struct denied *no)
+static void put_denial(struct response *y, const struct world_domain *d, const struct denied *no)
 {
     if (no->is_missing || (no->body != NULL && no->body->is_nxdomain))
         y->rcode = DNS_NXDOMAIN;
@@ -37,13 +37,13 @@ static void put_denial(struct reply *y, const struct world_domain *d, const stru
 }
 
 /* RFC 8482 section 4.2. */
-static void put_any(struct reply *y, uint16_t owner)
+static void put_any(struct response *y, uint16_t owner)
 {
     static const uint8_t hinfo[] = {7, 'R', 'F', 'C', '8', '4', '8', '2', 0};
     reply_put_record(y, owner, DNS_HINFO, DNS_IN, ANY_TTL_S, hinfo, sizeof(hinfo));
 }
 
-bool reply_has_in_roster(const struct reply *y)
+bool reply_has_in_roster(const struct response *y)
 {
     const struct question *q = y->q;
     size_t skip = (size_t)q->exact[0] + 1, len = q->name_len - skip;
@@ -52,7 +52,7 @@ bool reply_has_in_roster(const struct reply *y)
     return r != NULL && roster_has(r, roster_hash(q->loose + 1, q->loose[0], key));
 }
 
-bool reply_has_at_address(const struct reply *y)
+bool reply_has_at_address(const struct response *y)
 {
     uint8_t address[REVERSE_ADDRESS_MAX];
     size_t len = reverse_read(y->q->exact, y->q->name_len, address);
@@ -61,7 +61,7 @@ bool reply_has_at_address(const struct reply *y)
 }
 
 /* The node has nothing for the question: neither its type nor a CNAME. */
-__attribute__((noinline)) static void put_nothing(struct reply *y, const struct answer_body *body, size_t name_at)
+__attribute__((noinline)) static void put_nothing(struct response *y, const struct answer_body *body, size_t name_at)
 {
     const struct world_domain *d = world_domain_of(y->world, y->q->exact, y->q->name_len);
     /* an id or an address may have static names below it, and no node of its own */
@@ -80,7 +80,7 @@ __attribute__((noinline)) static void put_nothing(struct reply *y, const struct 
 }
 
 /* Places what the node has for the question. True if that is a CNAME that leads on. */
-static inline bool put_node(struct reply *y, const struct reply_set *from, size_t name_at)
+static inline bool put_node(struct response *y, const struct reply_set *from, size_t name_at)
 {
     if (from->body != NULL) {
         body_use(&from->body->is_used);
@@ -106,7 +106,8 @@ static bool is_in_chain(const struct answer_node *const *chain, int n, const str
 }
 
 /* Follows the CNAME that was written at `link`. */
-__attribute__((noinline)) static void answer_chain(struct reply *y, const struct answer_node *node, const uint8_t *link)
+__attribute__((noinline)) static void answer_chain(struct response *y, const struct answer_node *node,
+                                                   const uint8_t *link)
 {
     const struct answer_node *chain[CHAIN_LINKS];
     struct question *q = y->q;
@@ -146,7 +147,7 @@ __attribute__((noinline)) static void answer_chain(struct reply *y, const struct
     }
 }
 
-void answer_node(struct reply *y, const struct reply_set *from)
+void answer_node(struct response *y, const struct reply_set *from)
 {
     const uint8_t *link = y->at;
     if (put_node(y, from, DNS_HEADER_LEN))

@@ -7,7 +7,7 @@
 #include "dns/query.h"
 #include "dns/reverse.h"
 
-struct reply {
+struct response {
     struct answer_reader *reader;
     const struct answer_request *rq;
     const struct world *world;
@@ -27,7 +27,7 @@ struct reply {
     const uint8_t *ede; /* the whole option, or NULL */
 };
 
-static inline size_t reply_room(const struct reply *y)
+static inline size_t reply_room(const struct response *y)
 {
     return (size_t)(y->end - y->at);
 }
@@ -70,19 +70,19 @@ static inline void reply_open(const struct answer_reader *r, struct reply_set *f
 void reply_choose(struct answer_reader *r, struct reply_set *from, uint16_t type);
 /* Places a chosen set, balanced, with its additional records: as much as fits. `owner`: a pointer to
  * the name that it answers for. */
-void reply_put_set(struct reply *y, const struct reply_set *from, uint16_t owner);
+void reply_put_set(struct response *y, const struct reply_set *from, uint16_t owner);
 /* NOERROR or NXDOMAIN without an answer: the domain's SOA. `name_at`: offset of the name in the packet that is denied,
  * of `name_len` bytes. */
-void reply_put_negative(struct reply *y, const struct world_domain *d, size_t name_at, size_t name_len);
+void reply_put_negative(struct response *y, const struct world_domain *d, size_t name_at, size_t name_len);
 /* One record as given, owner `owner`; sets TC if it does not fit. */
-void reply_put_record(struct reply *y, uint16_t owner, uint16_t type, uint16_t class, uint32_t ttl_s, const void *rdata,
-                      uint16_t len);
+void reply_put_record(struct response *y, uint16_t owner, uint16_t type, uint16_t class, uint32_t ttl_s,
+                      const void *rdata, uint16_t len);
 
 /* Nothing is published of q's name. May it be one that nobody asked for before: an id, or the name of an address? `d`:
  * its domain; NULL: none. */
-bool reply_has_in_roster(const struct reply *y);
-bool reply_has_at_address(const struct reply *y);
-static inline bool reply_is_unasked(const struct reply *y, const struct world_domain *d)
+bool reply_has_in_roster(const struct response *y);
+bool reply_has_at_address(const struct response *y);
+static inline bool reply_is_unasked(const struct response *y, const struct world_domain *d)
 {
     const struct question *q = y->q;
     if (y->rq->round != 0)
@@ -92,13 +92,13 @@ static inline bool reply_is_unasked(const struct reply *y, const struct world_do
     return (d == NULL || d->is_reverse) && reply_has_at_address(y);
 }
 /* Is another cluster to be asked? `body`: of q's name; it says that others may have somebody. */
-bool reply_goes_elsewhere(struct reply *y, const struct answer_body *body);
+bool reply_goes_elsewhere(struct response *y, const struct answer_body *body);
 /* The same if there is no such name in `d`, and some service has failover. True also if that is not known yet: its
  * service's answer is not built. */
-bool reply_nobody_goes_elsewhere(struct reply *y, const struct world_domain *d);
+bool reply_nobody_goes_elsewhere(struct response *y, const struct world_domain *d);
 /* The answer from what was chosen for the question's name, whose node there is. */
-void answer_node(struct reply *y, const struct reply_set *from);
+void answer_node(struct response *y, const struct reply_set *from);
 /* Class CH. */
-void answer_chaos(struct reply *y);
+void answer_chaos(struct response *y);
 
 #endif

@@ -53,7 +53,7 @@ static size_t rr_at(const struct reply_set *from, const struct body_group *g, ui
     return at[i];
 }
 
-static uint32_t set_ttl(const struct reply *y, const struct reply_set *from)
+static uint32_t set_ttl(const struct response *y, const struct reply_set *from)
 {
     uint64_t lapse_ms = atomic_load_explicit(&from->body->lapse_ms, memory_order_relaxed);
     if (lapse_ms >= y->lease_ms + (uint64_t)from->set->ttl_s * 1000)
@@ -88,7 +88,7 @@ void reply_choose(struct answer_reader *r, struct reply_set *from, uint16_t type
 /* ── answers ── */
 
 /* `n` records of the ring from `first` on, or as many as fit. Returns how many. */
-static inline uint32_t put_run(struct reply *y, const struct reply_set *from, const struct body_group *g,
+static inline uint32_t put_run(struct response *y, const struct reply_set *from, const struct body_group *g,
                                uint32_t first, uint32_t n)
 {
     size_t begin = rr_at(from, g, first), room = reply_room(y);
@@ -107,7 +107,7 @@ static inline uint32_t put_run(struct reply *y, const struct reply_set *from, co
     return n;
 }
 
-static uint32_t put_groups(struct reply *y, const struct reply_set *from)
+static uint32_t put_groups(struct response *y, const struct reply_set *from)
 {
     const struct body_set *set = from->set;
     const struct body_group *g = body_groups(from->body, set);
@@ -132,7 +132,7 @@ static bool is_chosen(const uint16_t *chosen, uint32_t n, uint16_t i)
 
 /* Distinct records by weight: along the schedule from the turn on, or by lot. Steps are bounded: a heavy member may
  * fill long stretches, so what is missing after them is taken in the order of the ring. */
-static uint32_t choose(const struct reply *y, const struct reply_set *from, uint16_t chosen[BODY_PICKED_MAX])
+static uint32_t choose(const struct response *y, const struct reply_set *from, uint16_t chosen[BODY_PICKED_MAX])
 {
     const struct body_set *set = from->set;
     const struct body_group *g = body_groups(from->body, set);
@@ -150,7 +150,7 @@ static uint32_t choose(const struct reply *y, const struct reply_set *from, uint
     return n;
 }
 
-__attribute__((noinline)) static uint32_t put_chosen(struct reply *y, const struct reply_set *from)
+__attribute__((noinline)) static uint32_t put_chosen(struct response *y, const struct reply_set *from)
 {
     uint16_t chosen[BODY_PICKED_MAX];
     uint32_t n = choose(y, from, chosen), placed = 0;
@@ -160,12 +160,12 @@ __attribute__((noinline)) static uint32_t put_chosen(struct reply *y, const stru
 }
 
 /* Returns how many records were placed. */
-__attribute__((noinline)) static uint32_t put_parts(struct reply *y, const struct reply_set *from)
+__attribute__((noinline)) static uint32_t put_parts(struct response *y, const struct reply_set *from)
 {
     return from->set->shape == BODY_PICKED ? put_chosen(y, from) : put_groups(y, from);
 }
 
-static inline uint32_t put_answers(struct reply *y, const struct reply_set *from)
+static inline uint32_t put_answers(struct response *y, const struct reply_set *from)
 {
     const struct body_set *set = from->set;
     size_t rr_len = set->rr_len, len = rr_len * set->n_answers;
@@ -208,7 +208,7 @@ static uint16_t patch_extra(uint8_t *at, const uint8_t *end, uint16_t pointer, c
 }
 
 /* The same where the target is out of a pointer's reach (offset 16383, RFC 1035 section 4.1.4): owner names in full. */
-__attribute__((noinline)) static bool put_extra_in_full(struct reply *y, const uint8_t *from, const uint8_t *end,
+__attribute__((noinline)) static bool put_extra_in_full(struct response *y, const uint8_t *from, const uint8_t *end,
                                                         size_t target_at, const struct extras *x)
 {
     const uint8_t *name = y->packet + target_at;
@@ -232,7 +232,7 @@ __attribute__((noinline)) static bool put_extra_in_full(struct reply *y, const u
     return true;
 }
 
-static bool put_extra(struct reply *y, const uint8_t *from, const uint8_t *end, size_t target_at,
+static bool put_extra(struct response *y, const uint8_t *from, const uint8_t *end, size_t target_at,
                       const struct extras *x)
 {
     if (target_at > DNS_POINTER_MAX)
@@ -256,7 +256,7 @@ static size_t extra_at(const struct reply_set *from, const struct body_group *g,
 }
 
 /* The common case: all of one length, as their targets are, and all fit. One memcpy, then the pointers. */
-static bool put_equal_extras(struct reply *y, const struct body_group *g, size_t answers_at, uint32_t first,
+static bool put_equal_extras(struct response *y, const struct body_group *g, size_t answers_at, uint32_t first,
                              const struct extras *x)
 {
     size_t step = g->extra_len, len = step * g->n, rr_len = x->from->set->rr_len;
@@ -279,7 +279,7 @@ static bool put_equal_extras(struct reply *y, const struct body_group *g, size_t
 
 /* Additional records of a group whose answers, from record `first` on, begin at `answers_at`. False when they no longer
  * fit. */
-static bool put_group_extras(struct reply *y, const struct body_group *g, size_t answers_at, uint32_t first,
+static bool put_group_extras(struct response *y, const struct body_group *g, size_t answers_at, uint32_t first,
                              const struct extras *x)
 {
     if (g->extra == 0 || put_equal_extras(y, g, answers_at, first, x))
@@ -296,7 +296,7 @@ static bool put_group_extras(struct reply *y, const struct body_group *g, size_t
     return true;
 }
 
-__attribute__((noinline)) static void put_extras(struct reply *y, size_t answers_at, const struct extras *x)
+__attribute__((noinline)) static void put_extras(struct response *y, size_t answers_at, const struct extras *x)
 {
     const struct body_group *g = body_groups(x->from->body, x->from->set);
     for (uint32_t k = 0; k < x->from->set->n_groups; k++, g++) {
@@ -309,7 +309,7 @@ __attribute__((noinline)) static void put_extras(struct reply *y, size_t answers
 
 /* ── the whole ── */
 
-void reply_put_set(struct reply *y, const struct reply_set *from, uint16_t owner)
+void reply_put_set(struct response *y, const struct reply_set *from, uint16_t owner)
 {
     const struct body_set *set = from->set;
     uint32_t ttl_s = set_ttl(y, from);
@@ -329,8 +329,8 @@ void reply_put_set(struct reply *y, const struct reply_set *from, uint16_t owner
                    &(struct extras){.from = from, .ttl_s = ttl_s, .is_ttl_patched = ttl_s != set->ttl_s});
 }
 
-void reply_put_record(struct reply *y, uint16_t owner, uint16_t type, uint16_t class, uint32_t ttl_s, const void *rdata,
-                      uint16_t len)
+void reply_put_record(struct response *y, uint16_t owner, uint16_t type, uint16_t class, uint32_t ttl_s,
+                      const void *rdata, uint16_t len)
 {
     if (reply_room(y) < (size_t)RR_FIXED + len) {
         y->flags |= DNS_TC;
@@ -346,7 +346,7 @@ void reply_put_record(struct reply *y, uint16_t owner, uint16_t type, uint16_t c
     y->n_answers++;
 }
 
-void reply_put_negative(struct reply *y, const struct world_domain *d, size_t name_at, size_t name_len)
+void reply_put_negative(struct response *y, const struct world_domain *d, size_t name_at, size_t name_len)
 {
     const struct world_soa *soa = &d->soa;
     if (reply_room(y) < soa->len) {

@@ -19,7 +19,7 @@
 #define V4_BYTES 3 /* of an address that are its network */
 #define V6_BYTES 7
 
-struct place {
+struct rrl_bucket {
     uint64_t network;
     uint64_t paid; /* ns */
 };
@@ -27,7 +27,7 @@ struct place {
 struct limiter {
     uint64_t key, cost; /* cost: of an answer, in ns */
     struct limited_networks *limited;
-    struct place rows[ROWS][PLACES];
+    struct rrl_bucket rows[ROWS][PLACES];
 };
 
 int limiter_new(uint64_t key, struct limited_networks *limited, struct limiter **out)
@@ -111,23 +111,23 @@ void limited_review(struct limited_networks *l, uint64_t now_ms, void (*tell)(ui
     }
 }
 
-static struct place *find(struct limiter *l, uint64_t network)
+static struct rrl_bucket *find(struct limiter *l, uint64_t network)
 {
-    struct place *row = l->rows[hash_bytes(&network, sizeof(network), l->key) % ROWS], *least = row;
+    struct rrl_bucket *row = l->rows[hash_bytes(&network, sizeof(network), l->key) % ROWS], *least = row;
     for (size_t i = 0; i < PLACES; i++) {
         if (row[i].network == network)
             return &row[i];
         if (row[i].paid < least->paid)
             least = &row[i];
     }
-    *least = (struct place){.network = network};
+    *least = (struct rrl_bucket){.network = network};
     return least;
 }
 
 bool limiter_permits(struct limiter *l, const uint8_t *address, size_t len, uint64_t now_ms)
 {
     uint64_t network = network_of(address, len), now = now_ms * MS;
-    struct place *p = find(l, network);
+    struct rrl_bucket *p = find(l, network);
     uint64_t paid = (p->paid > now ? p->paid : now) + l->cost;
     if (paid <= now + SECOND) {
         p->paid = paid;

@@ -16,7 +16,7 @@
 
 #include "cluster/fields.h"
 
-static const struct field rows[] = {
+static const struct record_field rows[] = {
     {"cluster", offsetof(struct epoch, cluster), true},
     {"offset", offsetof(struct epoch, offset), true},
 };

@@ -15,7 +15,7 @@
 #include "base/hash.h"
 
 /* What a revision has in common. */
-struct change {
+struct revision_context {
     int64_t revision;
     size_t place; /* of the next instance */
     struct last last;
@@ -23,7 +23,8 @@ struct change {
 
 /* ── instances ── */
 
-static void note(struct cluster *c, struct key *k, struct node *owner, uint64_t until_ms, const struct change *x)
+static void note(struct cluster *c, struct key *k, struct node *owner, uint64_t until_ms,
+                 const struct revision_context *x)
 {
     key_put(c, k, owner, until_ms, x->revision);
     k->place = (uint8_t)(x->place < PLACES ? x->place : PLACES - 1);
@@ -38,21 +39,21 @@ static struct owner *told_owner(const struct cluster *c, struct key *k)
 }
 
 /* Whoever deletes by hand gives no reason. */
-static int tell_nothing(struct cluster *c, const char *path, struct change *x)
+static int tell_nothing(struct cluster *c, const char *path, struct revision_context *x)
 {
     const struct store_record gone = {.reason = x->last.reason != 0 ? x->last.reason : CHANGE_DEREGISTERED};
     return news_copied(c, path, &gone, x->revision, x->place++);
 }
 
 /* A value that makes no instance: the key is there, and for the registry nothing is. */
-static int instance_wrong(struct cluster *c, struct key *k, struct change *x, const struct err *e)
+static int instance_wrong(struct cluster *c, struct key *k, struct revision_context *x, const struct err *e)
 {
     cluster_log(c, LOG_LEVEL_WARN, "wrong_value", k->path, e->text);
     note(c, k, NULL, 0, x);
     return tell_nothing(c, k->path, x);
 }
 
-static int instance_put(struct cluster *c, const char *path, const struct etcd_kv *kv, struct change *x)
+static int instance_put(struct cluster *c, const char *path, const struct etcd_kv *kv, struct revision_context *x)
 {
     struct record r;
     struct err e = {0};
@@ -85,7 +86,7 @@ static int instance_put(struct cluster *c, const char *path, const struct etcd_k
 }
 
 /* An op of our own: the registry has what it wrote. */
-static int instance_done(struct cluster *c, struct write *w, struct change *x)
+static int instance_done(struct cluster *c, struct write *w, struct revision_context *x)
 {
     struct key *k = w->value != NULL ? key_make(c, w->path) : NULL;
     bool has_memory = k != NULL || w->value == NULL;
@@ -102,7 +103,7 @@ static int instance_done(struct cluster *c, struct write *w, struct change *x)
 }
 
 /* A name that is none of ours: nobody is told, but etcd counts it (audit.c). */
-static int stray(struct cluster *c, const char *path, bool is_delete, const struct change *x)
+static int stray(struct cluster *c, const char *path, bool is_delete, const struct revision_context *x)
 {
     struct key *k = is_delete ? key_find(c, path) : key_make(c, path);
     if (is_delete)
@@ -113,7 +114,7 @@ static int stray(struct cluster *c, const char *path, bool is_delete, const stru
 }
 
 static int instance_event(struct cluster *c, const char *path, const struct etcd_kv *kv, bool is_delete,
-                          struct change *x)
+                          struct revision_context *x)
 {
     struct write *w = x->last.batch != 0 ? write_find(c, path) : NULL;
     if (w != NULL && w->batch != NULL && w->batch->number == x->last.batch && w->item.news.ticket != 0)
@@ -153,7 +154,7 @@ static bool name_of(const struct cluster *c, const struct etcd_kv *kv, char out[
     return len >= strlen(counted) && memcmp(name, counted, strlen(counted)) == 0;
 }
 
-static int apply(struct cluster *c, const struct etcd_kv *kv, bool is_delete, struct change *x)
+static int apply(struct cluster *c, const struct etcd_kv *kv, bool is_delete, struct revision_context *x)
 {
     char name[KEY_MAX];
     const char *rest;
@@ -177,7 +178,7 @@ static int apply(struct cluster *c, const struct etcd_kv *kv, bool is_delete, st
 int event_copied(struct cluster *c, const struct etcd_kv *kv)
 {
     char name[KEY_MAX];
-    struct change x = {.revision = kv->mod_revision};
+    struct revision_context x = {.revision = kv->mod_revision};
     const char *path = name_of(c, kv, name) ? after(name, "instances/") : NULL;
     struct key *k = path != NULL ? key_find(c, path) : NULL;
     bool is_same = k != NULL && k->mod == kv->mod_revision;
@@ -217,7 +218,7 @@ static bool read_last(const struct cluster *c, const struct etcd_event *events, 
 /* The events of one revision. */
 static int apply_all(struct cluster *c, const struct etcd_event *events, size_t n, const struct last *last)
 {
-    struct change x = {.revision = events[0].kv.mod_revision, .last = *last};
+    struct revision_context x = {.revision = events[0].kv.mod_revision, .last = *last};
     int rc = 0;
     for (size_t i = 0; i < n && rc == 0; i++)
         rc = apply(c, &events[i].kv, events[i].is_delete, &x);

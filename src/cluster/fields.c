@@ -19,7 +19,7 @@ static void write_number(uint64_t n, struct buf *out)
     buf_append(out, at, (size_t)(digits + DIGITS_MAX - at));
 }
 
-void fields_format(const struct field *rows, size_t n, const void *from, struct buf *out)
+void fields_format(const struct record_field *rows, size_t n, const void *from, struct buf *out)
 {
     for (size_t i = 0; i < n; i++) {
         const char *text = NULL;
@@ -56,10 +56,10 @@ static bool read_number(const char *text, uint64_t *out)
 }
 
 /* The row of this word, looked for from `*next` on, where it is expected. */
-static const struct field *find_row(const struct field *rows, size_t n, const char *word, size_t *next)
+static const struct record_field *find_row(const struct record_field *rows, size_t n, const char *word, size_t *next)
 {
     for (size_t i = 0; i < n; i++) {
-        const struct field *row = &rows[(*next + i) % n];
+        const struct record_field *row = &rows[(*next + i) % n];
         if (strcmp(row->word, word) == 0) {
             *next = (size_t)(row - rows) + 1;
             return row;
@@ -68,7 +68,7 @@ static const struct field *find_row(const struct field *rows, size_t n, const ch
     return NULL;
 }
 
-int fields_parse(const struct field *rows, size_t n, char *text, void *to, char **rest, struct err *e)
+int fields_parse(const struct record_field *rows, size_t n, char *text, void *to, char **rest, struct err *e)
 {
     size_t next = 0;
     while (*text != '\0' && *text != '\n') {
@@ -80,7 +80,7 @@ int fields_parse(const struct field *rows, size_t n, char *text, void *to, char 
         if (value == NULL)
             return err_set(e, ERR_FORMAT, "\"%.64s\": a word, a blank and a value are expected", line);
         *value++ = '\0';
-        const struct field *row = find_row(rows, n, line, &next);
+        const struct record_field *row = find_row(rows, n, line, &next);
         uint64_t number;
         if (row == NULL)
             continue;
@@ -95,8 +95,8 @@ int fields_parse(const struct field *rows, size_t n, char *text, void *to, char 
     return 0;
 }
 
-int fields_parse_short(const struct field *rows, size_t n, const char *value, size_t len, char room[FIELDS_SHORT_MAX],
-                       void *to)
+int fields_parse_short(const struct record_field *rows, size_t n, const char *value, size_t len,
+                       char room[FIELDS_SHORT_MAX], void *to)
 {
     char *rest;
     if (len >= FIELDS_SHORT_MAX || (len > 0 && memchr(value, '\0', len) != NULL))

@@ -104,7 +104,7 @@ static void complete(struct cluster *c)
 /* The first page says which etcd this is. False: not the one that we know; it is asked again. */
 static bool begin(struct cluster *c, const struct etcd_range_result *r)
 {
-    struct copy *p = &c->copy;
+    struct resync *p = &c->copy;
     const struct etcd_kv *epoch = epoch_find(c, r);
     if (!epoch_enter(c, &r->header, epoch)) {
         epoch_raise(c, &r->header, epoch);
@@ -120,7 +120,7 @@ static bool begin(struct cluster *c, const struct etcd_range_result *r)
 
 /* The next page begins with the smallest name behind this one: that has a zero more. Behind a name that is longer than
  * any of ours come all those that begin alike. */
-static void next_after(struct copy *p, const struct etcd_kv *last)
+static void next_after(struct resync *p, const struct etcd_kv *last)
 {
     bool is_long = last->key_len >= sizeof(p->next);
     size_t len = is_long ? sizeof(p->next) - 1 : last->key_len;
@@ -131,7 +131,7 @@ static void next_after(struct copy *p, const struct etcd_kv *last)
 
 static int take(struct cluster *c, const struct etcd_range_result *r)
 {
-    struct copy *p = &c->copy;
+    struct resync *p = &c->copy;
     int rc = 0;
     for (size_t i = 0; i < r->n && rc == 0; i++)
         rc = event_copied(c, &r->kvs[i]);
@@ -150,7 +150,7 @@ static int take(struct cluster *c, const struct etcd_range_result *r)
 static void page_done(void *arg, int code, const char *why, const struct etcd_range_result *r)
 {
     struct cluster *c = arg;
-    struct copy *p = &c->copy;
+    struct resync *p = &c->copy;
     p->is_asking = false;
     cluster_wake(c);
     if (etcd_answered(c, code, why)) {
@@ -167,7 +167,7 @@ static void page_done(void *arg, int code, const char *why, const struct etcd_ra
 
 static void read_page(struct cluster *c)
 {
-    struct copy *p = &c->copy;
+    struct resync *p = &c->copy;
     char end[KEY_MAX];
     bool is_first = p->revision == 0;
     const struct etcd_range r = {
@@ -217,7 +217,7 @@ static void watch(struct cluster *c)
 
 void copy_begin(struct cluster *c)
 {
-    struct copy *p = &c->copy;
+    struct resync *p = &c->copy;
     if (copy_is_followed(c) && c->session.was_taken && !p->is_own)
         copy_want(c, "the node key is ours now, and so is what it owns");
     if (p->watcher != NULL || p->is_asking || !is_due(c, p->retry.at_ms))

@@ -21,7 +21,7 @@ struct node_value {
     uint64_t incarnation;
 };
 
-static const struct field rows[] = {
+static const struct record_field rows[] = {
     {"address", offsetof(struct node_value, address), false},
     {"token", offsetof(struct node_value, token), false},
     {"incarnation", offsetof(struct node_value, incarnation), true},

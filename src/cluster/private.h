@@ -141,7 +141,7 @@ struct epoch {
     uint64_t cluster, offset;
 };
 
-struct session {
+struct etcd_session {
     int64_t lease;               /* 0: none */
     int64_t key;                 /* revision of the node key as last heard of; 0: there is none */
     int64_t heard;               /* revision of its last event */
@@ -153,7 +153,7 @@ struct session {
     struct retry retry;
 };
 
-struct copy {
+struct resync {
     bool is_wanted; /* what is known is not what etcd has, or nothing is */
     bool is_asking, is_serializable;
     bool is_own;        /* the node key was ours when it began */
@@ -239,8 +239,8 @@ struct cluster {
     bool is_paused, is_pause_told, is_ready;
     bool was_trusted; /* in this turn, if only at its beginning */
 
-    struct session session;
-    struct copy copy;
+    struct etcd_session session;
+    struct resync copy;
     struct leader leader;
     struct audit audit;
     struct members members;

@@ -16,26 +16,26 @@
 static const struct description_limits limits = {
     .tags = 256, .meta = 1024, .ports = 256, .checks = 64, .meta_bytes = 60 * 1024};
 
-struct head {
+struct record_header {
     const char *owner, *state, *why, *service, *id, *address, *port, *weight, *priority;
     uint64_t lease_ms, is_draining, has_passed, held_until_ms;
 };
 
 #define TEXT(name)                                                                                                     \
     {                                                                                                                  \
-#name, offsetof(struct head, name), false                                                                      \
+#name, offsetof(struct record_header, name), false                                                             \
     }
 #define NUMBER(name)                                                                                                   \
     {                                                                                                                  \
-#name, offsetof(struct head, name), true                                                                       \
+#name, offsetof(struct record_header, name), true                                                              \
     }
 
-static const struct field rows[] = {
+static const struct record_field rows[] = {
     TEXT(owner),
     TEXT(state),
     TEXT(why),
-    {"draining", offsetof(struct head, is_draining), true},
-    {"passed", offsetof(struct head, has_passed), true},
+    {"draining", offsetof(struct record_header, is_draining), true},
+    {"passed", offsetof(struct record_header, has_passed), true},
     TEXT(service),
     TEXT(id),
     TEXT(address),
@@ -83,7 +83,7 @@ static const char *number_unless(uint16_t n, int usual, char out[8])
 
 void record_write(const struct store_op *op, const char *owner, uint64_t wall_ms, struct buf *out)
 {
-    struct head h = {.service = op->service, .id = op->id};
+    struct record_header h = {.service = op->service, .id = op->id};
     if (op->kind == STORE_DELETE) {
         h.held_until_ms = wall_ms + op->hold_ms;
         fields_format(rows, N_ROWS, &h, out);
@@ -121,7 +121,7 @@ static bool find_state(const char *name, uint8_t *out)
     return false;
 }
 
-static int check_names(const struct head *h, const char *path, struct err *e)
+static int check_names(const struct record_header *h, const char *path, struct err *e)
 {
     char own[RECORD_PATH_MAX];
     if (h->service == NULL || h->id == NULL)
@@ -135,7 +135,8 @@ static int check_names(const struct head *h, const char *path, struct err *e)
     return strcmp(own, path) == 0 ? 0 : err_set(e, ERR_FORMAT, "it belongs to the key %s", own);
 }
 
-static int read_instance(struct record_reader *r, const struct head *h, char *parts, struct record *out, struct err *e)
+static int read_instance(struct record_reader *r, const struct record_header *h, char *parts, struct record *out,
+                         struct err *e)
 {
     struct description_input in = {.id = h->id,
                                    .address = h->address,
@@ -162,7 +163,7 @@ static int read_instance(struct record_reader *r, const struct head *h, char *pa
 int record_read(struct record_reader *r, const char *path, const char *value, size_t len, struct record *out,
                 struct err *e)
 {
-    struct head h = {0};
+    struct record_header h = {0};
     char *parts;
     *out = (struct record){0};
     if (len > VALUE_MAX || memchr(value, '\0', len) != NULL)

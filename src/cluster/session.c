@@ -32,7 +32,7 @@ void session_doubt(struct cluster *c, int64_t fence)
         c->session.is_taken = false;
 }
 
-static void lose(struct session *s)
+static void lose(struct etcd_session *s)
 {
     s->lease = s->fence = 0;
     s->is_taken = false;
@@ -68,7 +68,7 @@ void cluster_retake(struct cluster *c, uint64_t wall_us)
 
 void session_event(struct cluster *c, const struct etcd_kv *kv, uint64_t incarnation, bool is_delete)
 {
-    struct session *s = &c->session;
+    struct etcd_session *s = &c->session;
     bool is_ours = !is_delete && incarnation == c->incarnation && kv->lease == s->lease;
     bool is_news = kv->mod_revision >= s->key; /* the answer to a later put may have been faster */
     s->heard = kv->mod_revision;
@@ -91,7 +91,7 @@ void session_event(struct cluster *c, const struct etcd_kv *kv, uint64_t incarna
 static void take_done(void *arg, int code, const char *why, const struct etcd_txn_result *result)
 {
     struct cluster *c = arg;
-    struct session *s = &c->session;
+    struct etcd_session *s = &c->session;
     s->is_asking = false;
     cluster_wake(c);
     if (!etcd_answered(c, code, why)) {
@@ -115,7 +115,7 @@ static void take_done(void *arg, int code, const char *why, const struct etcd_tx
 
 static void take(struct cluster *c)
 {
-    struct session *s = &c->session;
+    struct etcd_session *s = &c->session;
     char key[KEY_MAX];
     size_t len = key_name(c, "nodes/", c->options.node, key);
     buf_reset(&c->value);
@@ -143,7 +143,7 @@ static void take(struct cluster *c)
 static void granted(void *arg, int code, const char *why, int64_t lease, int64_t ttl_s)
 {
     struct cluster *c = arg;
-    struct session *s = &c->session;
+    struct etcd_session *s = &c->session;
     (void)ttl_s;
     s->is_asking = false;
     cluster_wake(c);
@@ -159,7 +159,7 @@ static void granted(void *arg, int code, const char *why, int64_t lease, int64_t
 static void renewed(void *arg, int code, const char *why, int64_t lease, int64_t ttl_s)
 {
     struct cluster *c = arg;
-    struct session *s = &c->session;
+    struct etcd_session *s = &c->session;
     s->is_renewing = false;
     cluster_wake(c);
     if (s->lease == 0 || (lease != 0 && lease != s->lease))
@@ -172,7 +172,7 @@ static void renewed(void *arg, int code, const char *why, int64_t lease, int64_t
 
 void session_begin(struct cluster *c)
 {
-    struct session *s = &c->session;
+    struct etcd_session *s = &c->session;
     struct etcd *etcd = c->parts.etcd;
     if (c->is_left || c->is_superseded)
         return;

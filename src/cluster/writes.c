@@ -151,7 +151,7 @@ int writes_submit(struct cluster *c, const struct store_op *op)
 
 /* ── a batch ── */
 
-static const struct field last_rows[] = {
+static const struct record_field last_rows[] = {
     {"node", offsetof(struct last, node), false},  {"incarnation", offsetof(struct last, incarnation), true},
     {"batch", offsetof(struct last, batch), true}, {"reason", offsetof(struct last, reason), true},
     {"epoch", offsetof(struct last, epoch), true},

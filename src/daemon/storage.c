@@ -152,7 +152,7 @@ static int restore_one(const struct store_record *rec, void *arg)
 
 static const struct store_vtable *vtable_of(const struct store *s)
 {
-    return *(const struct store_vtable *const *)(const void *)s;
+    return s->vtable;
 }
 
 static int carry_one(void *to, const char *key, const void *value, size_t len)

@@ -196,11 +196,11 @@ static bool tsig_is_sound(const uint8_t *record, size_t owner_len, const uint8_t
     return !r.failed && r.at == r.end;
 }
 
-struct section {
+struct rr_position {
     bool is_additional, is_last; /* is_last: the packet's last record */
 };
 
-static bool read_record(struct question *q, const uint8_t *packet, struct wire_reader *r, struct section where)
+static bool read_record(struct question *q, const uint8_t *packet, struct wire_reader *r, struct rr_position where)
 {
     const uint8_t *record = r->at;
     wire_skip_name(r);
@@ -245,7 +245,7 @@ static bool read_records(struct question *q, const uint8_t *packet, size_t len)
     uint32_t n = n_before + wire_get16(packet + 10);
     struct wire_reader r = wire_reader(packet + q->end, len - q->end);
     for (uint32_t i = 0; i < n; i++) {
-        struct section where = {.is_additional = i >= n_before, .is_last = i + 1 == n};
+        struct rr_position where = {.is_additional = i >= n_before, .is_last = i + 1 == n};
         if (!read_record(q, packet, &r, where))
             return forget_edns(q);
     }

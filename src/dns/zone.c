@@ -24,7 +24,7 @@
 #define LDNS_TEXT_MAX 65000 /* it cuts longer data in silence, at its LDNS_MAX_PACKETLEN */
 #define SHOWN(w)      (int)((w)->len < 60 ? (w)->len : 60), (w)->at /* for %.*s */
 
-struct loader {
+struct zone_parser {
     const char *label;
     struct err *e;
     size_t line;          /* of the current record */
@@ -38,7 +38,7 @@ struct loader {
 
 #define REFUSE(l, ...) zone_refuse((l)->e, (l)->label, (l)->line, __VA_ARGS__)
 
-static int no_memory(const struct loader *l)
+static int no_memory(const struct zone_parser *l)
 {
     return err_set(l->e, ERR_NOMEM, "%.80s: %s", l->label, err_meaning(ERR_NOMEM));
 }
@@ -56,7 +56,7 @@ static bool is_absolute(const char *text, size_t len)
 }
 
 /* A name as written: `@`, absolute with a final dot, or relative to the origin. */
-static int read_name(const struct loader *l, const struct zone_word *w, struct dns_name *out)
+static int read_name(const struct zone_parser *l, const struct zone_word *w, struct dns_name *out)
 {
     char text[DNS_NAME_TEXT_MAX];
     struct err why;
@@ -84,7 +84,7 @@ static int read_name(const struct loader *l, const struct zone_word *w, struct d
 
 /* ── types ── */
 
-static int read_type(const struct loader *l, const struct zone_word *w, uint16_t *type)
+static int read_type(const struct zone_parser *l, const struct zone_word *w, uint16_t *type)
 {
     char text[32] = "";
     uint64_t number = 0;
@@ -105,7 +105,7 @@ static int read_type(const struct loader *l, const struct zone_word *w, uint16_t
 /* ── data ── */
 
 /* Numbers and names as written, as far as each field is one word. */
-static int check_fields(const struct loader *l, const ldns_rr_descriptor *d, const char *data)
+static int check_fields(const struct zone_parser *l, const ldns_rr_descriptor *d, const char *data)
 {
     struct zone_word w;
     uint64_t number;
@@ -148,7 +148,7 @@ static int check_fields(const struct loader *l, const ldns_rr_descriptor *d, con
 
 /* RFC 3597 section 5: `\#`, a length, as many bytes in hexadecimal, in any number of words. `data` is behind the `\#`.
  */
-static int read_generic(const struct loader *l, const char *data, struct buf *rdata)
+static int read_generic(const struct zone_parser *l, const char *data, struct buf *rdata)
 {
     struct zone_word w;
     uint64_t len;
@@ -174,7 +174,7 @@ static int read_generic(const struct loader *l, const char *data, struct buf *rd
     return 0;
 }
 
-static int refuse_data(const struct loader *l, uint16_t type, const char *why)
+static int refuse_data(const struct zone_parser *l, uint16_t type, const char *why)
 {
     const struct zone_type *row = zone_type_find(type);
     char name[16];
@@ -187,7 +187,7 @@ static int refuse_data(const struct loader *l, uint16_t type, const char *why)
 }
 
 /* The text of a record whose data ldns shall read. Its owner, TTL and class do not matter. */
-static ldns_status parse_data(const struct loader *l, uint16_t type, const char *data, ldns_rr **rr)
+static ldns_status parse_data(const struct zone_parser *l, uint16_t type, const char *data, ldns_rr **rr)
 {
     struct buf text;
     ldns_rdf *origin = ldns_rdf_new_frm_data(LDNS_RDF_TYPE_DNAME, l->origin.len, l->origin.wire);
@@ -201,7 +201,7 @@ static ldns_status parse_data(const struct loader *l, uint16_t type, const char 
     return status;
 }
 
-static int read_data(const struct loader *l, uint16_t type, const char *data, struct buf *rdata)
+static int read_data(const struct zone_parser *l, uint16_t type, const char *data, struct buf *rdata)
 {
     struct zone_word w;
     const char *rest = data;
@@ -226,7 +226,7 @@ static int read_data(const struct loader *l, uint16_t type, const char *data, st
 
 /* ── lines ── */
 
-static int check_place(const struct loader *l, uint16_t type)
+static int check_place(const struct zone_parser *l, uint16_t type)
 {
     char text[DNS_NAME_TEXT_MAX], apex[DNS_NAME_TEXT_MAX];
     struct dns_name owner = l->owner;
@@ -255,7 +255,7 @@ static bool is_class(const struct zone_word *w)
 }
 
 /* [TTL] [class] TYPE, the first two in any order; `*at` is behind the type then. */
-static int read_head(const struct loader *l, const char **at, uint32_t *ttl_s, uint16_t *type)
+static int read_head(const struct zone_parser *l, const char **at, uint32_t *ttl_s, uint16_t *type)
 {
     struct zone_word w;
     bool has_ttl = false, has_class = false;
@@ -275,7 +275,7 @@ static int read_head(const struct loader *l, const char **at, uint32_t *ttl_s, u
     return REFUSE(l, "the record has no type; a record is: [name] [TTL] [IN] TYPE data");
 }
 
-static int read_record(struct loader *l, const char *text)
+static int read_record(struct zone_parser *l, const char *text)
 {
     struct zone_word w;
     const char *at = text;
@@ -311,7 +311,7 @@ static int read_record(struct loader *l, const char *text)
     return rc;
 }
 
-static int read_directive(struct loader *l, const char *at)
+static int read_directive(struct zone_parser *l, const char *at)
 {
     struct zone_word name, value, more;
     zone_word_next(&at, &name);
@@ -336,7 +336,7 @@ static int read_directive(struct loader *l, const char *at)
     return 0;
 }
 
-static int read_lines(struct loader *l, struct zone_text *t)
+static int read_lines(struct zone_parser *l, struct zone_text *t)
 {
     int rc;
     while ((rc = zone_text_next(t)) == 1) {
@@ -355,10 +355,10 @@ int zone_parse(const char *text, size_t len, const char *label, const struct dns
                struct zone **out, struct err *e)
 {
     struct zone_text t;
-    struct loader *l = calloc(1, sizeof(*l));
+    struct zone_parser *l = calloc(1, sizeof(*l));
     if (l == NULL)
         return err_set(e, ERR_NOMEM, "%.80s: %s", label, err_meaning(ERR_NOMEM));
-    *l = (struct loader){.label = label, .e = e, .apex = *apex, .origin = *apex, .ttl_s = default_ttl};
+    *l = (struct zone_parser){.label = label, .e = e, .apex = *apex, .origin = *apex, .ttl_s = default_ttl};
     dns_name_fold_exact(&l->apex);
     zone_records_init(&l->records);
     zone_text_init(&t, text, len);

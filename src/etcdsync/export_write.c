@@ -178,14 +178,14 @@ static void on_written(void *arg, int code, const char *why, const struct etcd_t
 }
 
 /* Of each key in a batch. */
-struct parts {
+struct export_txn {
     struct etcd_compare compare;
     struct etcd_op change, get;
     struct etcd_txn txn;
     size_t value; /* where it begins in x->values */
 };
 
-static void prepare(struct export *x, struct export_key *k, struct parts *p)
+static void prepare(struct export *x, struct export_key *k, struct export_txn *p)
 {
     p->value = x->values.len;
     p->get = (struct etcd_op){.type = ETCD_GET, .key = k->key, .key_len = k->len};
@@ -218,7 +218,7 @@ static struct list *next_due(const struct export *x, bool is_first)
 
 static void send(struct export *x)
 {
-    struct parts parts[EXPORT_BATCH];
+    struct export_txn parts[EXPORT_BATCH];
     struct etcd_op ops[EXPORT_BATCH];
     struct list *next;
     size_t n = 0;

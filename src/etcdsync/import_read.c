@@ -15,7 +15,7 @@
 #define NUMBERS     4
 
 /* The parts of a description while it is put together; `in` points to the others. */
-struct parts {
+struct import_fields {
     struct description_input in;
     char address[CONFIG_HOST_MAX + 1], id[INSTANCE_ID_MAX + 1];
     char numbers[NUMBERS][24];
@@ -48,7 +48,7 @@ static bool is_own(const char *rest, const char *end)
 }
 
 /* "eu/10.0.0.5:8080" is eu-10-0-0-5-8080. What would be no id, or a long one, is left to the address and the port. */
-static void take_id(const char *rest, size_t len, struct parts *p)
+static void take_id(const char *rest, size_t len, struct import_fields *p)
 {
     if (len == 0 || len > INSTANCE_ID_MAX)
         return;
@@ -63,7 +63,7 @@ static void take_id(const char *rest, size_t len, struct parts *p)
 }
 
 /* x.eu.web.service.local is "web/eu/x": found by eu.web.service.local, too. */
-static void take_middles(const char *rest, size_t len, struct parts *p)
+static void take_middles(const char *rest, size_t len, struct import_fields *p)
 {
     const char *end = rest + len, *slash;
     while ((slash = memchr(rest, '/', (size_t)(end - rest))) != NULL && p->in.n_tags < MIDDLES_MAX) {
@@ -83,7 +83,7 @@ static void take_middles(const char *rest, size_t len, struct parts *p)
 /* ── values ── */
 
 /* "10.0.0.5:8080", "[2001:db8::5]:8080", "10.0.0.5" */
-static int take_pair(const char *text, size_t len, struct parts *p, struct err *e)
+static int take_pair(const char *text, size_t len, struct import_fields *p, struct err *e)
 {
     while (len > 0 && strchr(" \t\r\n", text[len - 1]) != NULL)
         len--;
@@ -106,14 +106,14 @@ static int take_pair(const char *text, size_t len, struct parts *p, struct err *
     return 0;
 }
 
-static int read_plain(const struct etcd_kv *kv, struct parts *p, json_t *value, struct err *e)
+static int read_plain(const struct etcd_kv *kv, struct import_fields *p, json_t *value, struct err *e)
 {
     (void)value;
     return take_pair(kv->value, kv->value_len, p, e);
 }
 
 /* A member as text, whatever it is: if it is wrong that is said where it is read. NULL: it is not given, or 0. */
-static const char *member(struct parts *p, unsigned i, const json_t *from, const char *key)
+static const char *member(struct import_fields *p, unsigned i, const json_t *from, const char *key)
 {
     const json_t *value = json_object_get(from, key);
     char *text = p->numbers[i]; /* of zeros, the last of which stays */
@@ -125,7 +125,7 @@ static const char *member(struct parts *p, unsigned i, const json_t *from, const
     return strcmp(text, "0") != 0 ? text : NULL;
 }
 
-static void add_meta(struct parts *p, const char *key, const char *text)
+static void add_meta(struct import_fields *p, const char *key, const char *text)
 {
     if (text != NULL && text[0] != '\0' && p->in.n_meta < META_MAX)
         p->meta[p->in.n_meta++] = (struct meta){.key = key, .value = text};
@@ -134,7 +134,7 @@ static void add_meta(struct parts *p, const char *key, const char *text)
 /* {"host": "10.0.0.5", "port": 8080, "priority": 10, "weight": 50, "ttl": 30, "text": "...", "group": "..."}. Who gives
  * neither priority nor weight has ours, so that instances of all kinds share a service. How long answers hold is the
  * service's own business here. */
-static int read_skydns(const struct etcd_kv *kv, struct parts *p, json_t *value, struct err *e)
+static int read_skydns(const struct etcd_kv *kv, struct import_fields *p, json_t *value, struct err *e)
 {
     (void)kv;
     const char *host = member(p, 0, value, "host"), *port = member(p, 1, value, "port");
@@ -150,7 +150,7 @@ static int read_skydns(const struct etcd_kv *kv, struct parts *p, json_t *value,
 }
 
 /* {"Op": 0, "Addr": "10.0.0.5:8080", "Metadata": {"zone": "eu"}} */
-static int read_endpoint(const struct etcd_kv *kv, struct parts *p, json_t *value, struct err *e)
+static int read_endpoint(const struct etcd_kv *kv, struct import_fields *p, json_t *value, struct err *e)
 {
     (void)kv;
     const char *addr = json_string_value(json_object_get(value, "Addr")), *key;
@@ -174,7 +174,7 @@ static int read_endpoint(const struct etcd_kv *kv, struct parts *p, json_t *valu
 
 static const struct form {
     bool is_json, has_middles;
-    int (*read)(const struct etcd_kv *kv, struct parts *p, json_t *value, struct err *e);
+    int (*read)(const struct etcd_kv *kv, struct import_fields *p, json_t *value, struct err *e);
 } forms[] = {
     [IMPORT_SKYDNS] = {true, true, read_skydns},
     [IMPORT_ENDPOINTS] = {true, false, read_endpoint},
@@ -185,7 +185,7 @@ int import_read(const struct import_source *s, const struct description_limits *
                 struct import_instance *out, struct err *e)
 {
     const struct form *form = &forms[s->form];
-    struct parts p = {.in = {.n_tags = 0}};
+    struct import_fields p = {.in = {.n_tags = 0}};
     /* etcd's word is not enough */
     bool is_ours = kv->key_len >= s->from_len && memcmp(kv->key, s->from, s->from_len) == 0;
     if (!is_ours || (s->is_name && kv->key_len > s->from_len && kv->key[s->from_len] != '/'))

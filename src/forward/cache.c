@@ -36,7 +36,7 @@
 #define KEY_MAX        (KEY_FIXED + DNS_NAME_MAX)
 #define EDE_LEN        6
 
-struct entry {
+struct cache_entry {
     struct map_node node;
     struct list link; /* in c->used, the one that was asked for last at the end */
     uint64_t came_ms, end_ms;
@@ -82,11 +82,12 @@ static void key_make(const struct forward_cache *c, const struct forward_query *
     key->hash = hash_bytes(key->bytes, key->len, c->key);
 }
 
-static struct entry *entry_find(const struct forward_cache *c, const struct forward_query *q, struct cache_key *key)
+static struct cache_entry *entry_find(const struct forward_cache *c, const struct forward_query *q,
+                                      struct cache_key *key)
 {
     key_make(c, q, key);
     for (struct map_node *n = map_first(&c->entries, key->hash); n != NULL; n = map_next(n)) {
-        struct entry *e = CONTAINER_OF(n, struct entry, node);
+        struct cache_entry *e = CONTAINER_OF(n, struct cache_entry, node);
         if (e->key_len == key->len && memcmp(e->bytes, key->bytes, key->len) == 0)
             return e;
     }
@@ -100,12 +101,12 @@ static uint64_t failure_hash(const struct forward_query *q, const struct cache_k
 
 /* ── entries ── */
 
-static size_t size_of(const struct entry *e)
+static size_t size_of(const struct cache_entry *e)
 {
     return sizeof(*e) + e->key_len + e->len + (size_t)e->n_ttls * 2 + MALLOC_BYTES;
 }
 
-static void entry_drop(struct forward_cache *c, struct entry *e)
+static void entry_drop(struct forward_cache *c, struct cache_entry *e)
 {
     c->bytes -= size_of(e);
     map_remove(&c->entries, &e->node);
@@ -116,12 +117,12 @@ static void entry_drop(struct forward_cache *c, struct entry *e)
 static void make_room(struct forward_cache *c, size_t bytes)
 {
     while (!list_is_empty(&c->used) && c->bytes + bytes > c->bytes_max)
-        entry_drop(c, CONTAINER_OF(c->used.next, struct entry, link));
+        entry_drop(c, CONTAINER_OF(c->used.next, struct cache_entry, link));
 }
 
 /* ── reading an answer ── */
 
-struct reading {
+struct ttl_scan {
     uint32_t ttl_s;      /* the shortest */
     uint32_t soa_ttl_s;  /* of the SOA that denies something, RFC 2308 section 5 */
     uint16_t soa_ttl_at; /* 0: there is none */
@@ -136,7 +137,7 @@ static uint32_t soa_minimum(const uint8_t *rdata, uint16_t len)
     return len >= 22 ? wire_get32(rdata + len - 4) : 0;
 }
 
-static bool read_record(struct reading *g, const uint8_t *packet, struct wire_reader *r, bool is_authority)
+static bool read_record(struct ttl_scan *g, const uint8_t *packet, struct wire_reader *r, bool is_authority)
 {
     size_t at = (size_t)(r->at - packet);
     const uint8_t *rdata, *fixed = wire_take_record(r, &rdata);
@@ -161,7 +162,7 @@ static bool read_record(struct reading *g, const uint8_t *packet, struct wire_re
 }
 
 /* False: it is not to be kept. */
-static bool read_answer(struct reading *g, const struct forward_query *q, const uint8_t *packet, size_t len)
+static bool read_answer(struct ttl_scan *g, const struct forward_query *q, const uint8_t *packet, size_t len)
 {
     uint16_t flags = wire_get16(packet + 2), rcode = flags & DNS_RCODE_MASK;
     uint32_t n_answers = wire_get16(packet + 6), n_authority = wire_get16(packet + 8);
@@ -185,21 +186,21 @@ static bool read_answer(struct reading *g, const struct forward_query *q, const 
 void forward_cache_put(struct forward_cache *c, const struct forward_query *q, const uint8_t *packet, size_t len,
                        uint64_t now_ms)
 {
-    struct reading g;
+    struct ttl_scan g;
     struct cache_key key;
     if (c->bytes_max == 0 || !read_answer(&g, q, packet, len))
         return;
-    struct entry *old = entry_find(c, q, &key);
+    struct cache_entry *old = entry_find(c, q, &key);
     if (old != NULL)
         entry_drop(c, old);
-    struct entry head = {.came_ms = now_ms,
-                         .end_ms = now_ms + (uint64_t)g.ttl_s * 1000,
-                         .len = (uint16_t)len,
-                         .n_ttls = g.n_ttls,
-                         .opt_at = g.opt_at,
-                         .key_len = key.len};
+    struct cache_entry head = {.came_ms = now_ms,
+                               .end_ms = now_ms + (uint64_t)g.ttl_s * 1000,
+                               .len = (uint16_t)len,
+                               .n_ttls = g.n_ttls,
+                               .opt_at = g.opt_at,
+                               .key_len = key.len};
     size_t bytes = size_of(&head);
-    struct entry *e = bytes <= c->bytes_max / 8 ? malloc(bytes - MALLOC_BYTES) : NULL;
+    struct cache_entry *e = bytes <= c->bytes_max / 8 ? malloc(bytes - MALLOC_BYTES) : NULL;
     if (e == NULL)
         return;
     make_room(c, bytes);
@@ -216,7 +217,7 @@ void forward_cache_put(struct forward_cache *c, const struct forward_query *q, c
 
 /* ── answering ── */
 
-static size_t write_stale_ede(const struct entry *e, uint8_t *out)
+static size_t write_stale_ede(const struct cache_entry *e, uint8_t *out)
 {
     uint8_t *rdlen = out + e->opt_at + 1 + 8;
     struct wire_writer w = wire_writer(out + e->len, EDE_LEN);
@@ -227,7 +228,7 @@ static size_t write_stale_ede(const struct entry *e, uint8_t *out)
     return e->len + EDE_LEN;
 }
 
-static size_t write_answer(const struct entry *e, uint64_t now_ms, uint8_t *out, size_t cap)
+static size_t write_answer(const struct cache_entry *e, uint64_t now_ms, uint8_t *out, size_t cap)
 {
     const uint8_t *packet = e->bytes + e->key_len, *ttls = packet + e->len;
     bool is_stale = now_ms >= e->end_ms;
@@ -247,7 +248,7 @@ size_t forward_cache_get(struct forward_cache *c, const struct forward_query *q,
                          size_t cap, struct forward_cached *how)
 {
     struct cache_key key;
-    struct entry *e = entry_find(c, q, &key);
+    struct cache_entry *e = entry_find(c, q, &key);
     uint64_t hash = failure_hash(q, &key);
     const struct failure *failure = &c->failures[hash % FAILURES];
     *how = (struct forward_cached){.is_stale = e != NULL && now_ms >= e->end_ms,
@@ -268,14 +269,14 @@ size_t forward_cache_get(struct forward_cache *c, const struct forward_query *q,
 bool forward_cache_has_stale(const struct forward_cache *c, const struct forward_query *q, uint64_t now_ms)
 {
     struct cache_key key;
-    const struct entry *e = c->stale_ms != 0 && c->bytes != 0 ? entry_find(c, q, &key) : NULL;
+    const struct cache_entry *e = c->stale_ms != 0 && c->bytes != 0 ? entry_find(c, q, &key) : NULL;
     return e != NULL && now_ms < e->end_ms + c->stale_ms;
 }
 
 void forward_cache_failed(struct forward_cache *c, const struct forward_query *q, uint16_t rcode, uint64_t now_ms)
 {
     struct cache_key key;
-    struct entry *e = entry_find(c, q, &key);
+    struct cache_entry *e = entry_find(c, q, &key);
     if (e != NULL)
         e->failed_ms[q->is_tcp] = now_ms;
     uint64_t hash = failure_hash(q, &key);
@@ -299,7 +300,7 @@ struct forward_cache *forward_cache_new(uint64_t key)
 void forward_cache_reset(struct forward_cache *c, size_t bytes, uint64_t stale_ms)
 {
     while (!list_is_empty(&c->used))
-        entry_drop(c, CONTAINER_OF(c->used.next, struct entry, link));
+        entry_drop(c, CONTAINER_OF(c->used.next, struct cache_entry, link));
     memset(c->failures, 0, sizeof(c->failures));
     c->bytes_max = bytes;
     c->stale_ms = stale_ms;

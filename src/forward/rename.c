@@ -10,7 +10,7 @@
 #define OPT_ROOM     64        /* kept free by others for an OPT that comes last, with its options */
 #define POINTERS_MAX 128       /* of a name: one for each label that it can have */
 
-struct job {
+struct rename_context {
     const struct forward_renaming *r;
     const uint8_t *packet;
     size_t len, at;         /* read up to here */
@@ -23,7 +23,7 @@ struct job {
 
 /* RFC 1035 section 4.1.4. Each pointer leads before the place of the one before it, so there is an end; and there are
  * few, or every record could cost a walk through the whole packet. */
-static void read_name(struct job *j, struct dns_name *name)
+static void read_name(struct rename_context *j, struct dns_name *name)
 {
     size_t at = j->at, bound = at, len = 0, behind = 0;
     int pointers = 0;
@@ -47,7 +47,7 @@ static void read_name(struct job *j, struct dns_name *name)
     j->at = behind != 0 ? behind : at;
 }
 
-static void rename_one(struct job *j, struct dns_name *name)
+static void rename_one(struct rename_context *j, struct dns_name *name)
 {
     const struct dns_name *from = j->r->from, *to = j->r->to;
     struct dns_name folded = *name;
@@ -63,7 +63,7 @@ static void rename_one(struct job *j, struct dns_name *name)
     name->len = (uint8_t)(kept + to->len);
 }
 
-static void take_name(struct job *j, struct dns_name *name)
+static void take_name(struct rename_context *j, struct dns_name *name)
 {
     name->len = 1;
     name->wire[0] = 0;
@@ -72,7 +72,7 @@ static void take_name(struct job *j, struct dns_name *name)
         rename_one(j, name);
 }
 
-static void put_owner(struct job *j, const struct dns_name *name)
+static void put_owner(struct rename_context *j, const struct dns_name *name)
 {
     const uint8_t *question = j->question;
     size_t at = 0, q = 0;
@@ -109,7 +109,7 @@ static uint8_t names_at(uint16_t type, int *n)
     }
 }
 
-static void take_rdata(struct job *j, uint16_t type, size_t end)
+static void take_rdata(struct rename_context *j, uint16_t type, size_t end)
 {
     struct dns_name name;
     int n;
@@ -128,7 +128,7 @@ static void take_rdata(struct job *j, uint16_t type, size_t end)
 }
 
 /* From owner to data. */
-static void take_fields(struct job *j, const struct dns_name *owner, uint16_t type, size_t end)
+static void take_fields(struct rename_context *j, const struct dns_name *owner, uint16_t type, size_t end)
 {
     uint8_t fixed[DNS_RR_FIXED];
     memcpy(fixed, j->packet + j->at, sizeof(fixed));
@@ -144,7 +144,7 @@ static void take_fields(struct job *j, const struct dns_name *owner, uint16_t ty
 }
 
 /* False: it is left out. */
-static bool take_record(struct job *j)
+static bool take_record(struct rename_context *j)
 {
     const struct wire_writer before = j->out;
     struct dns_name owner;
@@ -166,7 +166,7 @@ static bool take_record(struct job *j)
     return is_kept;
 }
 
-static void take_section(struct job *j, size_t count_at, uint8_t *out)
+static void take_section(struct rename_context *j, size_t count_at, uint8_t *out)
 {
     uint16_t n = wire_get16(j->packet + count_at), kept = 0;
     for (uint16_t i = 0; i < n && !j->is_bad; i++)
@@ -178,7 +178,8 @@ static void take_section(struct job *j, size_t count_at, uint8_t *out)
 
 size_t forward_rename(const struct forward_renaming *r, const uint8_t *packet, size_t len, uint8_t *out, size_t cap)
 {
-    struct job j = {.r = r, .packet = packet, .len = len, .at = DNS_HEADER_LEN, .out = wire_writer(out, cap)};
+    struct rename_context j = {
+        .r = r, .packet = packet, .len = len, .at = DNS_HEADER_LEN, .out = wire_writer(out, cap)};
     struct dns_name question;
     if (len < DNS_HEADER_LEN || wire_get16(packet + 4) != 1)
         return 0;

@@ -11,7 +11,7 @@
  *                      ▲                                         │ health_done
  *                      └──────── max(start + interval, now) ◄────┘
  *
- * A running probe is a `struct run` that keeps alive everything the prober reads, because the instance may be replaced,
+ * A running probe is a `struct active_probe` that keeps alive everything the prober reads, because the instance may be replaced,
  * get other checks by a reload, or be freed with its service while the probe is under way.
  *
  * What can go wrong: the instance goes (its runs lose their slot and are dropped when they end, still counted as
@@ -36,7 +36,7 @@ struct slot {
     struct wheel_entry timer; /* deadline_ms stays readable after it fired: when the probe was due */
     struct list waiting;
     struct plan *plan;
-    struct run *run; /* NULL: not running */
+    struct active_probe *run; /* NULL: not running */
 };
 
 struct plan { /* instance->checks->health */
@@ -47,7 +47,7 @@ struct plan { /* instance->checks->health */
     struct slot slots[]; /* by index of the check; those of ttl checks are never armed */
 };
 
-struct run {
+struct active_probe {
     struct map_node node; /* by probe */
     uint64_t probe;
     struct slot *slot; /* NULL: nobody wants the result any more */
@@ -64,7 +64,7 @@ struct health {
     struct list waiting; /* of slots, the longest waiting first */
     struct list plans;
     struct map runs;
-    struct run *last; /* handed out by health_done, kept for its pointers */
+    struct active_probe *last; /* handed out by health_done, kept for its pointers */
     struct rng rng;
     uint32_t max_probes;
     uint64_t first_us; /* when the next first probe has its turn */
@@ -95,7 +95,7 @@ int health_new(uint32_t max_probes, uint64_t seed, uint64_t now_ms, struct healt
     return 0;
 }
 
-static void run_free(struct run *run)
+static void run_free(struct active_probe *run)
 {
     if (run == NULL)
         return;
@@ -111,7 +111,7 @@ void health_free(struct health *h)
     struct map_node *next;
     for (struct map_node *n = map_each(&h->runs, NULL); n != NULL; n = next) {
         next = map_each(&h->runs, n);
-        run_free(CONTAINER_OF(n, struct run, node));
+        run_free(CONTAINER_OF(n, struct active_probe, node));
     }
     map_fini(&h->runs);
     run_free(h->last);
@@ -250,14 +250,14 @@ static uint32_t with_jitter(struct rng *rng, uint32_t interval_ms)
     return interval_ms - spread + rng_below(rng, 2 * spread + 1);
 }
 
-static struct run *run_new(struct health *h, struct slot *s, uint64_t now_ms)
+static struct active_probe *run_new(struct health *h, struct slot *s, uint64_t now_ms)
 {
-    struct run *run = malloc(sizeof(*run));
+    struct active_probe *run = malloc(sizeof(*run));
     if (run == NULL)
         return NULL;
     const struct instance *i = s->plan->instance;
     uint16_t check = (uint16_t)(s - s->plan->slots);
-    *run = (struct run){
+    *run = (struct active_probe){
         .probe = ++h->last_probe,
         .slot = s,
         .next_ms = now_ms + with_jitter(&h->rng, i->checks->specs[check].interval_ms),
@@ -302,7 +302,7 @@ size_t health_due(struct health *h, uint64_t now_ms, struct probe_job *out, size
     size_t n = 0;
     while (n < cap && h->counts.running < h->max_probes && !list_is_empty(&h->waiting)) {
         struct slot *s = CONTAINER_OF(h->waiting.next, struct slot, waiting);
-        struct run *run = run_new(h, s, now_ms);
+        struct active_probe *run = run_new(h, s, now_ms);
         if (run == NULL) {
             h->retry_ms = now_ms + RETRY_MS;
             break;
@@ -327,20 +327,20 @@ size_t health_due(struct health *h, uint64_t now_ms, struct probe_job *out, size
     return n;
 }
 
-static struct run *run_take(struct health *h, uint64_t probe)
+static struct active_probe *run_take(struct health *h, uint64_t probe)
 {
     struct map_node *n = map_first(&h->runs, probe_hash(probe));
-    while (n != NULL && CONTAINER_OF(n, struct run, node)->probe != probe)
+    while (n != NULL && CONTAINER_OF(n, struct active_probe, node)->probe != probe)
         n = map_next(n);
     must(n != NULL);
     map_remove(&h->runs, n);
-    return CONTAINER_OF(n, struct run, node);
+    return CONTAINER_OF(n, struct active_probe, node);
 }
 
 bool health_done(struct health *h, uint64_t probe, enum check_status status, const char *output, uint64_t now_ms,
                  struct event *ev)
 {
-    struct run *run = run_take(h, probe);
+    struct active_probe *run = run_take(h, probe);
     run_free(h->last);
     h->last = run;
     h->counts.running--;

@@ -13,7 +13,7 @@
 #define QUESTION_MAX 256
 #define BYTES_MAX    (64 * 1024 * 1024) /* of all bodies; with more all are given up */
 
-struct slot {
+struct http_cache_slot {
     struct http_reply *reply; /* NULL: free */
     const struct http_route *route;
     uint64_t version;
@@ -24,10 +24,10 @@ struct slot {
 struct http_cache {
     uint64_t key;
     size_t bytes;
-    struct slot slots[SLOTS];
+    struct http_cache_slot slots[SLOTS];
 };
 
-struct question {
+struct http_cache_key {
     char text[QUESTION_MAX];
     size_t len; /* 0: too long to be kept */
 };
@@ -40,7 +40,7 @@ struct http_cache *http_cache_new(uint64_t key)
     return c;
 }
 
-static void empty(struct http_cache *c, struct slot *s)
+static void empty(struct http_cache *c, struct http_cache_slot *s)
 {
     if (s->reply != NULL)
         c->bytes -= s->reply->body.len;
@@ -84,7 +84,7 @@ static bool changes_nothing(const char *name)
     return false;
 }
 
-static void add(struct question *q, const char *text)
+static void add(struct http_cache_key *q, const char *text)
 {
     size_t size = strlen(text) + 1;
     if (q->len == 0 || q->len + size > QUESTION_MAX) {
@@ -95,7 +95,7 @@ static void add(struct question *q, const char *text)
     q->len += size;
 }
 
-static struct slot *slot_of(struct http_call *call, struct question *q)
+static struct http_cache_slot *slot_of(struct http_call *call, struct http_cache_key *q)
 {
     const struct http_target *t = &call->request->target;
     struct http_cache *c = call->server->cache;
@@ -113,8 +113,8 @@ static struct slot *slot_of(struct http_call *call, struct question *q)
 
 bool http_cache_find(struct http_call *call, uint64_t version)
 {
-    struct question q;
-    struct slot *s = slot_of(call, &q);
+    struct http_cache_key q;
+    struct http_cache_slot *s = slot_of(call, &q);
     if (s == NULL || s->reply == NULL || s->version != version || s->route != call->route || s->len != q.len ||
         memcmp(s->question, q.text, q.len) != 0)
         return false;
@@ -126,8 +126,8 @@ bool http_cache_find(struct http_call *call, uint64_t version)
 void http_cache_keep(struct http_call *call, uint64_t version)
 {
     struct http_cache *c = call->server->cache;
-    struct question q;
-    struct slot *s = slot_of(call, &q);
+    struct http_cache_key q;
+    struct http_cache_slot *s = slot_of(call, &q);
     if (s == NULL || call->reply->body.failed || call->reply->body.len > BYTES_MAX / 2)
         return;
     empty(c, s);

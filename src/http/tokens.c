@@ -23,26 +23,26 @@ struct http_tokens {
     size_t n;
 };
 
-struct place {
+struct token_position {
     const char *label;
     unsigned line;
     struct err *err;
 };
 
-static int refuse(const struct place *p, const char *why, const char *word)
+static int refuse(const struct token_position *p, const char *why, const char *word)
 {
     return err_set(p->err, ERR_BADARG, "%.100s:%u: %s%s%.64s%s", p->label, p->line, why, word != NULL ? ": \"" : "",
                    word != NULL ? word : "", word != NULL ? "\"" : "");
 }
 
-static int nomem(const struct place *p)
+static int nomem(const struct token_position *p)
 {
     return err_set(p->err, ERR_NOMEM, "%s", err_meaning(ERR_NOMEM));
 }
 
 /* ── one line ── */
 
-static int add_pattern(const struct place *p, struct http_token *t, char *word, bool can_write)
+static int add_pattern(const struct token_position *p, struct http_token *t, char *word, bool can_write)
 {
     size_t len = strlen(word);
     struct pattern *more = realloc(t->patterns, (t->n + 1) * sizeof(*more));
@@ -59,7 +59,7 @@ static int add_pattern(const struct place *p, struct http_token *t, char *word, 
     return 0;
 }
 
-static int add_rights(const struct place *p, struct http_token *t, char *word)
+static int add_rights(const struct token_position *p, struct http_token *t, char *word)
 {
     bool can_write = strncmp(word, "write=", 6) == 0;
     if (!can_write && strncmp(word, "read=", 5) != 0)
@@ -76,7 +76,8 @@ static int add_rights(const struct place *p, struct http_token *t, char *word)
     return rc;
 }
 
-static int set_secret(const struct place *p, const struct http_tokens *all, struct http_token *t, const char *word)
+static int set_secret(const struct token_position *p, const struct http_tokens *all, struct http_token *t,
+                      const char *word)
 {
     size_t len = strlen(word);
     if (strcmp(word, "-") == 0)
@@ -91,7 +92,7 @@ static int set_secret(const struct place *p, const struct http_tokens *all, stru
     return 0;
 }
 
-static int add_line(const struct place *p, struct http_tokens *all, char *line)
+static int add_line(const struct token_position *p, struct http_tokens *all, char *line)
 {
     char *words[WORDS_MAX + 1], *rest = line;
     size_t n = 0;
@@ -127,7 +128,7 @@ static int add_line(const struct place *p, struct http_tokens *all, char *line)
 
 int http_tokens_parse(const char *text, size_t len, const char *label, struct http_tokens **out, struct err *e)
 {
-    struct place p = {.label = label, .err = e};
+    struct token_position p = {.label = label, .err = e};
     struct http_tokens *t = calloc(1, sizeof(*t));
     char *copy = malloc(len + 1);
     int rc = t == NULL || copy == NULL ? nomem(&p) : 0;

@@ -23,7 +23,7 @@ struct curl_loop {
     void *arg;
 };
 
-struct watch { /* of one socket of curl's; assigned to it */
+struct socket_watcher { /* of one socket of curl's; assigned to it */
     ev_io io;
     struct curl_loop *owner;
 };
@@ -53,7 +53,7 @@ static void step(struct curl_loop *c, curl_socket_t fd, int events)
 
 static void on_io(struct ev_loop *loop, ev_io *io, int revents)
 {
-    struct curl_loop *c = ((struct watch *)io)->owner;
+    struct curl_loop *c = ((struct socket_watcher *)io)->owner;
     int events = (revents & EV_READ ? CURL_CSELECT_IN : 0) | (revents & EV_WRITE ? CURL_CSELECT_OUT : 0);
     step(c, io->fd, events);
 }
@@ -78,7 +78,7 @@ static int set_timer(CURLM *multi, long timeout_ms, void *arg)
 static int set_socket(CURL *easy, curl_socket_t fd, int what, void *arg, void *assigned)
 {
     struct curl_loop *c = arg;
-    struct watch *w = assigned;
+    struct socket_watcher *w = assigned;
     if (w != NULL)
         ev_io_stop(c->loop, &w->io);
     if (what == CURL_POLL_REMOVE) {

@@ -26,7 +26,7 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
-struct lookup {          /* shared by loop and thread */
+struct dial_lookup {     /* shared by loop and thread */
     atomic_bool is_left; /* one of the two is done with it: the other frees it */
     int done_fd;         /* the thread's end of the pipe */
     int code;            /* of getaddrinfo */
@@ -38,7 +38,7 @@ struct dial {
     struct ev_loop *loop;
     dial_done_fn *done;
     void *arg;
-    struct lookup *lookup; /* NULL: known */
+    struct dial_lookup *lookup; /* NULL: known */
     struct addrinfo *found, *next;
     ev_io io;       /* the pipe of the lookup, then the socket */
     ev_timer timer; /* of the lookup, then of an address */
@@ -69,7 +69,7 @@ const char *dial_reason(int os_errno)
 
 /* ── names ── */
 
-static void lookup_leave(struct lookup *l)
+static void lookup_leave(struct dial_lookup *l)
 {
     if (!atomic_exchange(&l->is_left, true))
         return;
@@ -78,7 +78,7 @@ static void lookup_leave(struct lookup *l)
     free(l);
 }
 
-static int resolve(struct lookup *l, int flags)
+static int resolve(struct dial_lookup *l, int flags)
 {
     const struct addrinfo hints = {.ai_socktype = SOCK_STREAM, .ai_flags = AI_NUMERICSERV | flags};
     return getaddrinfo(l->host, l->port, &hints, &l->found);
@@ -86,7 +86,7 @@ static int resolve(struct lookup *l, int flags)
 
 static void *lookup_run(void *arg)
 {
-    struct lookup *l = arg;
+    struct dial_lookup *l = arg;
     int done_fd = l->done_fd;
     l->code = resolve(l, 0);
     lookup_leave(l);
@@ -95,7 +95,7 @@ static void *lookup_run(void *arg)
 }
 
 /* The thread takes no signals: they are for the loops. */
-static int lookup_start(struct lookup *l)
+static int lookup_start(struct dial_lookup *l)
 {
     sigset_t all, before;
     pthread_attr_t attr;
@@ -202,7 +202,7 @@ static void on_connected(struct dial *d)
 
 static void on_resolved(struct dial *d)
 {
-    struct lookup *l = d->lookup;
+    struct dial_lookup *l = d->lookup;
     stop(d);
     d->lookup = NULL;
     if (l->code != 0)
@@ -227,7 +227,7 @@ static void on_io(struct ev_loop *loop, ev_io *io, int events)
 
 /* An address needs no thread. Its first attempt is made from the loop all the same, so that `done` never comes from
  * within. */
-static int begin(struct dial *d, struct lookup *l, double timeout_s)
+static int begin(struct dial *d, struct dial_lookup *l, double timeout_s)
 {
     int ends[2];
     l->code = resolve(l, AI_NUMERICHOST);
@@ -255,7 +255,7 @@ int dial_start(struct ev_loop *loop, const char *host, uint16_t port, uint32_t t
 {
     size_t host_size = strlen(host) + 1;
     struct dial *d = calloc(1, sizeof(*d));
-    struct lookup *l = calloc(1, sizeof(*l) + host_size);
+    struct dial_lookup *l = calloc(1, sizeof(*l) + host_size);
     int rc = d == NULL || l == NULL ? ERR_NOMEM : 0;
     if (rc == 0) {
         memcpy(l->host, host, host_size);

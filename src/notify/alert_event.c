@@ -19,7 +19,7 @@
 struct notices {
     const struct registry *registry;
     struct problems problems;
-    struct record **ring; /* `cap` entries, each a reference */
+    struct alert_record **ring; /* `cap` entries, each a reference */
     uint32_t cap, first, n;
     uint64_t last; /* number of the newest */
     bool has_own;  /* not only what was restored */
@@ -48,7 +48,7 @@ int notices_new(uint32_t cap, uint64_t hash_key, const struct registry *r, struc
         return ERR_NOMEM;
     n->registry = r;
     n->cap = cap > 0 ? cap : 1;
-    n->ring = calloc(n->cap, sizeof(struct record *));
+    n->ring = calloc(n->cap, sizeof(struct alert_record *));
     if (problems_init(&n->problems, hash_key) != 0 || n->ring == NULL) {
         notices_free(n);
         return ERR_NOMEM;
@@ -85,7 +85,7 @@ static const struct notice *entry(const struct notices *n, uint32_t i)
     return &n->ring[((uint64_t)n->first + i) % n->cap]->notice;
 }
 
-static void remember(struct notices *n, struct record *r)
+static void remember(struct notices *n, struct alert_record *r)
 {
     if (n->n == n->cap) {
         record_unref(n->ring[n->first]);
@@ -117,7 +117,7 @@ bool notice_is_of(const struct notice *n, const char *service)
 
 void notices_restore(struct notices *n, const struct notice *was)
 {
-    struct record *r;
+    struct alert_record *r;
     if (n->has_own || was->number <= n->last || record_new(was, NULL, &r) != 0)
         return;
     remember(n, r);
@@ -133,7 +133,7 @@ uint64_t notices_before(const struct notices *n, uint32_t count)
 
 struct news {
     struct notice notice;
-    struct description *desc; /* see struct record */
+    struct description *desc; /* see struct alert_record */
     bool is_quiet;            /* no news to anybody who follows the history */
     bool has_lapsed;          /* the subject is not registered any more */
     bool is_common;
@@ -143,7 +143,7 @@ struct news {
 static int put(struct notices *n, struct news *x, struct problem **p)
 {
     struct notice *notice = &x->notice;
-    struct record *r;
+    struct alert_record *r;
     if (!x->is_quiet && notice->number <= n->last)
         notice->number = n->last + 1;
     if (!notice_is_problem(notice->kind))
@@ -173,7 +173,7 @@ static int put(struct notices *n, struct news *x, struct problem **p)
  * it. */
 static void recognise(struct notices *n, struct problem *p, struct description *desc)
 {
-    struct record *r = p->newest;
+    struct alert_record *r = p->newest;
     if (r->desc == NULL && desc != NULL)
         r->desc = description_ref(desc);
     r->notice.desc = r->notice.subject != NULL ? r->desc : NULL;
@@ -319,7 +319,7 @@ void notices_condition(struct notices *n, const struct condition *c, uint64_t wa
 struct problem *notices_recall(struct notices *n, const struct notice *was, uint64_t began_us, enum notice_severity s)
 {
     struct problem *p = problems_find(&n->problems, was->service, was->subject);
-    struct record *r;
+    struct alert_record *r;
     if (p == NULL) {
         bool is_of_instance = was->service != NULL && was->subject != NULL;
         const struct instance *i = is_of_instance ? registry_find(n->registry, was->service, was->subject) : NULL;

@@ -33,12 +33,12 @@ static size_t text_size(const char *text)
     return text != NULL ? strlen(text) + 1 : 0;
 }
 
-int record_new(const struct notice *n, struct description *desc, struct record **out)
+int record_new(const struct notice *n, struct description *desc, struct alert_record **out)
 {
-    struct record *r = malloc(sizeof(*r) + text_size(n->service) + text_size(n->subject) + text_size(n->why) + 1);
+    struct alert_record *r = malloc(sizeof(*r) + text_size(n->service) + text_size(n->subject) + text_size(n->why) + 1);
     if (r == NULL)
         return ERR_NOMEM;
-    *r = (struct record){.refs = 1, .notice = *n, .desc = desc != NULL ? description_ref(desc) : NULL};
+    *r = (struct alert_record){.refs = 1, .notice = *n, .desc = desc != NULL ? description_ref(desc) : NULL};
     char *at = r->texts;
     r->notice.service = put_text(&at, n->service);
     r->notice.subject = put_text(&at, n->subject);
@@ -48,13 +48,13 @@ int record_new(const struct notice *n, struct description *desc, struct record *
     return 0;
 }
 
-struct record *record_ref(struct record *r)
+struct alert_record *record_ref(struct alert_record *r)
 {
     r->refs++;
     return r;
 }
 
-void record_unref(struct record *r)
+void record_unref(struct alert_record *r)
 {
     if (r != NULL && --r->refs == 0) {
         description_unref(r->desc);
@@ -132,7 +132,7 @@ static void drop_lapsed(struct problems *ps)
     problems_drop(ps, p);
 }
 
-int problems_add(struct problems *ps, struct record *r, struct problem **out)
+int problems_add(struct problems *ps, struct alert_record *r, struct problem **out)
 {
     char key[KEY_MAX];
     size_t len = make_key(r->notice.service, r->notice.subject, key);
@@ -155,7 +155,7 @@ int problems_add(struct problems *ps, struct record *r, struct problem **out)
     return 0;
 }
 
-void problems_renew(struct problems *ps, struct problem *p, struct record *r)
+void problems_renew(struct problems *ps, struct problem *p, struct alert_record *r)
 {
     record_unref(p->newest);
     p->newest = r;

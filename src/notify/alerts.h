@@ -10,7 +10,7 @@
 #define PROBLEMS_MAX 10000 /* subjects */
 
 /* A notice with all that it names. */
-struct record {
+struct alert_record {
     uint32_t refs;
     struct notice notice;
     struct description *desc; /* a reference: the instance's, also where a service is the subject. NULL: unknown */
@@ -18,18 +18,18 @@ struct record {
 };
 
 /* Copies; ERR_NOMEM. */
-int record_new(const struct notice *n, struct description *desc, struct record **out) MUST_CHECK;
-struct record *record_ref(struct record *r);
-void record_unref(struct record *r); /* NULL is allowed */
+int record_new(const struct notice *n, struct description *desc, struct alert_record **out) MUST_CHECK;
+struct alert_record *record_ref(struct alert_record *r);
+void record_unref(struct alert_record *r); /* NULL is allowed */
 
 struct problem {
     struct map_node by_key;
-    struct list link;      /* by the newest notice, the oldest first */
-    struct list lapsed;    /* of those that may be forgotten: over, or of a subject that is no longer registered */
-    uint64_t lapsed_ms;    /* since when, roughly; mono_ms, 0: only now */
-    struct record *newest; /* what is wrong, or how it ended */
-    uint64_t began_us;     /* 0: unknown */
-    uint64_t change;       /* problems->n_changes when `newest` came */
+    struct list link;   /* by the newest notice, the oldest first */
+    struct list lapsed; /* of those that may be forgotten: over, or of a subject that is no longer registered */
+    uint64_t lapsed_ms; /* since when, roughly; mono_ms, 0: only now */
+    struct alert_record *newest;   /* what is wrong, or how it ended */
+    uint64_t began_us;             /* 0: unknown */
+    uint64_t change;               /* problems->n_changes when `newest` came */
     enum notice_severity severity; /* while it lasted */
     bool is_common;                /* all nodes of a cluster know it */
     bool is_unsure;                /* it may be over: compare it with the registry */
@@ -60,13 +60,13 @@ void problems_fini(struct problems *ps);
 struct problem *problems_find(const struct problems *ps, const char *service, const char *subject);
 /* A new one; for its place the oldest that has lapsed is forgotten. Takes the record over. ERR_NOMEM; ERR_LIMIT: none
  * has lapsed. */
-int problems_add(struct problems *ps, struct record *r, struct problem **out) MUST_CHECK;
+int problems_add(struct problems *ps, struct alert_record *r, struct problem **out) MUST_CHECK;
 /* In the order of their newest notices: NULL starts, NULL ends. */
 struct problem *problems_next(const struct problems *ps, const struct problem *after);
 /* The first one whose newest notice came after that `change`. NULL: there is none. */
 struct problem *problems_since(const struct problems *ps, uint64_t change);
 /* Takes the record over as the newest. */
-void problems_renew(struct problems *ps, struct problem *p, struct record *r);
+void problems_renew(struct problems *ps, struct problem *p, struct alert_record *r);
 void problems_lapse(struct problems *ps, struct problem *p, bool has_lapsed);
 void problems_doubt(struct problems *ps, struct problem *p, bool is_unsure);
 void problems_drop(struct problems *ps, struct problem *p);

@@ -11,7 +11,7 @@
 
 /* ── what belongs to it ── */
 
-static bool is_repeated(const struct notify *n, const struct notifier *to, struct problem *p)
+static bool is_repeated(const struct notify *n, const struct notify_receiver *to, struct problem *p)
 {
     const struct notice *what = &p->newest->notice;
     /* told once: nobody can mend it */
@@ -21,7 +21,7 @@ static bool is_repeated(const struct notify *n, const struct notifier *to, struc
 }
 
 /* What is due may have become what the notifier believes, or be over in a way that it does not want to know of. */
-static bool is_still_due(const struct notifier *to, struct problem *p)
+static bool is_still_due(const struct notify_receiver *to, struct problem *p)
 {
     bool lasts = problem_lasts(p), is_told = (p->told & to->bit) != 0;
     if ((p->due & to->bit) == 0)
@@ -34,7 +34,7 @@ static bool is_still_due(const struct notifier *to, struct problem *p)
     return false;
 }
 
-static bool belongs(const struct notify *n, const struct notifier *to, struct problem *p)
+static bool belongs(const struct notify *n, const struct notify_receiver *to, struct problem *p)
 {
     return to->repeats ? is_repeated(n, to, p) : is_still_due(to, p);
 }
@@ -63,7 +63,7 @@ static void count(struct notify_message *m, const struct notice *x)
 }
 
 /* Those for which there was no room. Whose they were is not known, so only who wants all hears of them. */
-static void count_missed(const struct notify *n, struct notifier *to, struct notify_message *m)
+static void count_missed(const struct notify *n, struct notify_receiver *to, struct notify_message *m)
 {
     memcpy(to->missed_on_way, n->problems->missed, sizeof(to->missed_on_way));
     for (size_t k = 0; k < NOTICE_KINDS && to->config->n_services + to->config->n_tags == 0; k++)
@@ -77,7 +77,7 @@ static bool lists_all(const struct config_notify *c)
 }
 
 /* ERR_NOMEM. */
-static int list(struct notify *n, const struct notifier *to, const struct problem *const *all, size_t n_all,
+static int list(struct notify *n, const struct notify_receiver *to, const struct problem *const *all, size_t n_all,
                 struct notify_message *m)
 {
     size_t n_listed = lists_all(to->config) || n_all < NOTIFY_LISTED ? n_all : NOTIFY_LISTED;
@@ -99,7 +99,7 @@ static int list(struct notify *n, const struct notifier *to, const struct proble
     return 0;
 }
 
-static size_t choose(struct notify *n, struct notifier *to, const struct problem **out, struct notify_message *m)
+static size_t choose(struct notify *n, struct notify_receiver *to, const struct problem **out, struct notify_message *m)
 {
     size_t n_all = 0, max = lists_all(to->config) ? NOTIFY_ALERTS : SIZE_MAX;
     bool has_own = false;
@@ -121,7 +121,7 @@ static size_t choose(struct notify *n, struct notifier *to, const struct problem
     return n_all;
 }
 
-bool notify_compose(struct notify *n, struct notifier *to, const struct loop_time *t, struct notify_message *m,
+bool notify_compose(struct notify *n, struct notify_receiver *to, const struct loop_time *t, struct notify_message *m,
                     int *code)
 {
     size_t cap = 2 * n->problems->by_key.len + 1;

@@ -48,7 +48,7 @@ void notify_free(struct notify *n)
     free(n);
 }
 
-struct notifier *notify_find(struct notify *n, const char *name)
+struct notify_receiver *notify_find(struct notify *n, const char *name)
 {
     for (size_t i = 0; i < CONFIG_NOTIFY_MAX; i++)
         if (n->notifiers[i].config != NULL && strcmp(n->notifiers[i].name, name) == 0)
@@ -84,22 +84,22 @@ static bool has_service_tag(const struct notify *n, const struct config_notify *
     return s != NULL && at != &s->ordered;
 }
 
-static bool wants_kind(const struct notifier *to, enum notice_kind k)
+static bool wants_kind(const struct notify_receiver *to, enum notice_kind k)
 {
     return (to->config->events & (UINT32_C(1) << k)) != 0;
 }
 
-static bool wants(const struct notify *n, const struct notifier *to, const struct problem *p)
+static bool wants(const struct notify *n, const struct notify_receiver *to, const struct problem *p)
 {
     const struct config_notify *c = to->config;
-    const struct record *r = p->newest;
+    const struct alert_record *r = p->newest;
     return wants_kind(to, r->notice.kind) && p->severity >= c->severity &&
            (c->n_services == 0 ||
             (r->notice.service != NULL && has_name(c->services, c->n_services, r->notice.service))) &&
            (c->n_tags == 0 || has_tag(c, r->desc) || has_service_tag(n, c, &r->notice));
 }
 
-static bool is_quiet(const struct notify *n, const struct notifier *to, uint64_t wall_us)
+static bool is_quiet(const struct notify *n, const struct notify_receiver *to, uint64_t wall_us)
 {
     const struct config_hours *h = &to->config->quiet;
     if (h->from == h->to)
@@ -110,14 +110,14 @@ static bool is_quiet(const struct notify *n, const struct notifier *to, uint64_t
 
 /* ── the window ── */
 
-static void look_in(struct notifier *to, const struct loop_time *t, uint64_t ms)
+static void look_in(struct notify_receiver *to, const struct loop_time *t, uint64_t ms)
 {
     if (t->mono_ms + ms < to->look_ms)
         to->look_ms = t->mono_ms + ms;
 }
 
 /* Each is kept: a lease that has ended is known to nobody else. */
-static void judge(struct notify *n, struct notifier *to, struct problem *p, const struct loop_time *t)
+static void judge(struct notify *n, struct notify_receiver *to, struct problem *p, const struct loop_time *t)
 {
     p->wanted |= wants(n, to, p) ? to->bit : 0;
     bool is_news = (notify_news(n, p) & to->bit) != 0;
@@ -134,7 +134,7 @@ bool notify_judge(struct notify *n, const struct loop_time *t)
         p->wanted = 0;
         names += 1 + n->n_silences;
         for (size_t i = 0; i < CONFIG_NOTIFY_MAX; i++) {
-            struct notifier *to = &n->notifiers[i];
+            struct notify_receiver *to = &n->notifiers[i];
             if (to->config == NULL)
                 continue;
             judge(n, to, p, t);
@@ -146,7 +146,7 @@ bool notify_judge(struct notify *n, const struct loop_time *t)
     return p == NULL;
 }
 
-static void look(struct notify *n, struct notifier *to, const struct loop_time *t)
+static void look(struct notify *n, struct notify_receiver *to, const struct loop_time *t)
 {
     bool is_held = false, has_new = false;
     to->look_ms = NEVER_MS;
@@ -173,7 +173,7 @@ static void look(struct notify *n, struct notifier *to, const struct loop_time *
 
 /* ── sending ── */
 
-static void wait_after(struct notifier *to, const struct notify_outcome *o, const struct loop_time *t)
+static void wait_after(struct notify_receiver *to, const struct notify_outcome *o, const struct loop_time *t)
 {
     uint64_t asked_ms = (uint64_t)o->retry_after_s * 1000;
     to->wait_ms = to->wait_ms == 0 ? WAIT_MIN_MS : 2 * to->wait_ms;
@@ -183,13 +183,13 @@ static void wait_after(struct notifier *to, const struct notify_outcome *o, cons
     to->try_ms = t->mono_ms + (asked_ms > to->wait_ms ? asked_ms : to->wait_ms);
 }
 
-static void arm_repeat(struct notifier *to, const struct loop_time *t)
+static void arm_repeat(struct notify_receiver *to, const struct loop_time *t)
 {
     to->repeat_id = to->repeated = 0;
     to->repeat_ms = to->config->repeat_ms > 0 ? t->mono_ms + to->config->repeat_ms : NEVER_MS;
 }
 
-static void send(struct notify *n, struct notifier *to, const struct loop_time *t)
+static void send(struct notify *n, struct notify_receiver *to, const struct loop_time *t)
 {
     struct notify_message m;
     int code = 0;
@@ -206,7 +206,7 @@ static void send(struct notify *n, struct notifier *to, const struct loop_time *
     }
 }
 
-static void delivered(struct notify *n, struct notifier *to, const struct loop_time *t)
+static void delivered(struct notify *n, struct notify_receiver *to, const struct loop_time *t)
 {
     to->sent++;
     to->is_plain = false;
@@ -243,7 +243,7 @@ static void delivered(struct notify *n, struct notifier *to, const struct loop_t
 bool notify_sent(struct notify *n, const char *notifier, uint64_t message, const struct notify_outcome *o,
                  const struct loop_time *t)
 {
-    struct notifier *to = notify_find(n, notifier);
+    struct notify_receiver *to = notify_find(n, notifier);
     if (to == NULL || to->on_way != message || message == 0)
         return false;
     to->on_way = 0;
@@ -261,7 +261,7 @@ bool notify_sent(struct notify *n, const char *notifier, uint64_t message, const
 /* ── turns ── */
 
 /* True: all problems were gone through, so the other notifiers have the next turns. */
-static bool turn_one(struct notify *n, struct notifier *to, const struct loop_time *t)
+static bool turn_one(struct notify *n, struct notify_receiver *to, const struct loop_time *t)
 {
     if (to->config == NULL || to->on_way != 0)
         return false;
@@ -296,7 +296,7 @@ uint64_t notify_next_ms(const struct notify *n)
 {
     uint64_t next_ms = n->judged != n->problems->n_changes ? 0 : NEVER_MS, keeps_ms = NEVER_MS;
     for (size_t i = 0; i < CONFIG_NOTIFY_MAX; i++) {
-        const struct notifier *to = &n->notifiers[i];
+        const struct notify_receiver *to = &n->notifiers[i];
         if (to->config == NULL)
             continue;
         uint64_t keep_ms = notify_keep_ms(to);
@@ -334,7 +334,7 @@ void notify_lead(struct notify *n, bool is_leader, const struct loop_time *t)
     if (!is_leader)
         forget_bits(n, UINT64_MAX, true); /* another node knows better from now on */
     for (size_t i = 0; i < CONFIG_NOTIFY_MAX; i++) {
-        struct notifier *to = &n->notifiers[i];
+        struct notify_receiver *to = &n->notifiers[i];
         if (to->config == NULL)
             continue;
         arm_repeat(to, t);
@@ -355,8 +355,8 @@ static void add(struct notify *n, const struct config_notify *c, const struct lo
     size_t slot = 0;
     while (n->notifiers[slot].config != NULL)
         slot++; /* there are as many as sections can be */
-    struct notifier *to = &n->notifiers[slot];
-    *to = (struct notifier){.config = c, .bit = UINT64_C(1) << slot, .look_ms = NEVER_MS, .repeat_ms = NEVER_MS};
+    struct notify_receiver *to = &n->notifiers[slot];
+    *to = (struct notify_receiver){.config = c, .bit = UINT64_C(1) << slot, .look_ms = NEVER_MS, .repeat_ms = NEVER_MS};
     memcpy(to->name, c->name, sizeof(to->name));
     memcpy(to->missed, n->problems->missed, sizeof(to->missed));
     arm_repeat(to, t);
@@ -365,7 +365,7 @@ static void add(struct notify *n, const struct config_notify *c, const struct lo
 void notify_configure(struct notify *n, const struct config_notify *to, size_t count, const struct loop_time *t)
 {
     for (size_t i = 0; i < CONFIG_NOTIFY_MAX; i++) {
-        struct notifier *old = &n->notifiers[i];
+        struct notify_receiver *old = &n->notifiers[i];
         if (old->config == NULL)
             continue;
         const struct config_notify *next = section_of(old->name, to, count);
@@ -376,7 +376,7 @@ void notify_configure(struct notify *n, const struct config_notify *to, size_t c
         if (next == NULL) {
             forget_bits(n, old->bit, false);
             notify_forget(n, old);
-            *old = (struct notifier){.config = NULL};
+            *old = (struct notify_receiver){.config = NULL};
         } else if (repeats_otherwise) {
             arm_repeat(old, t);
         }
@@ -396,7 +396,7 @@ bool notify_counts_at(const struct notify *n, size_t index, struct notify_counts
         i++;
     if (i == CONFIG_NOTIFY_MAX)
         return false;
-    const struct notifier *to = &n->notifiers[i];
+    const struct notify_receiver *to = &n->notifiers[i];
     *out = (struct notify_counts){.name = to->name,
                                   .sent = to->sent,
                                   .failed = to->failed,
@@ -410,7 +410,7 @@ void notify_sums(const struct notify *n, struct notify_sums *out)
 {
     *out = (struct notify_sums){.sent = 0};
     for (size_t i = 0; i < CONFIG_NOTIFY_MAX; i++) {
-        const struct notifier *to = &n->notifiers[i];
+        const struct notify_receiver *to = &n->notifiers[i];
         out->sent += to->sent;
         out->failed += to->failed;
         out->failing += to->failing[0] != '\0';

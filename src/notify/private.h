@@ -28,7 +28,7 @@ struct notifier_values {
 };
 
 /* Times are mono_ms. */
-struct notifier {
+struct notify_receiver {
     const struct config_notify *config; /* NULL: the place is free */
     char name[CONFIG_NOTIFY_NAME_MAX + 1];
     uint64_t bit;             /* in struct problem */
@@ -60,7 +60,7 @@ struct notify {
     uint64_t settle_ms; /* before that the registry may not be complete: nothing is sent while anything is unsure */
     /* the change of the last problem that was; 0: sections or silences are others, so all are judged anew */
     uint64_t judged;
-    struct notifier notifiers[CONFIG_NOTIFY_MAX];
+    struct notify_receiver notifiers[CONFIG_NOTIFY_MAX];
     struct list silences;
     size_t n_silences;
     struct notice *listed; /* of the message that is made */
@@ -79,26 +79,26 @@ static inline uint64_t notify_news(const struct notify *n, const struct problem 
 }
 
 /* It must wait: a silence, or quiet hours. */
-static inline bool notify_is_held(const struct notifier *to, const struct problem *p)
+static inline bool notify_is_held(const struct notify_receiver *to, const struct problem *p)
 {
     return p->is_silent || (to->is_quiet && p->severity < SEVERITY_CRITICAL);
 }
 
 /* notify.c */
-struct notifier *notify_find(struct notify *n, const char *name); /* NULL: there is none */
+struct notify_receiver *notify_find(struct notify *n, const char *name); /* NULL: there is none */
 /* Looks who wants to know of problems that have changed, and opens their windows; as many as a turn has time for. True:
  * that were all. */
 bool notify_judge(struct notify *n, const struct loop_time *t);
 
 /* compose.c: all that is due, or (to->repeats) what still lasts. False: nothing is left to tell, or there is no
  * memory (`*code`). Valid until the next one, or notify_free. */
-bool notify_compose(struct notify *n, struct notifier *to, const struct loop_time *t, struct notify_message *m,
+bool notify_compose(struct notify *n, struct notify_receiver *to, const struct loop_time *t, struct notify_message *m,
                     int *code);
 
 /* state.c: a slice of what has to be kept, as much as a turn has time for. False: there is nothing at present. */
 bool notify_keep(struct notify *n, const struct loop_time *t);
-uint64_t notify_keep_ms(const struct notifier *from); /* when there is something to do */
-void notify_forget(struct notify *n, struct notifier *from);
+uint64_t notify_keep_ms(const struct notify_receiver *from); /* when there is something to do */
+void notify_forget(struct notify *n, struct notify_receiver *from);
 
 /* silence.c */
 #define SILENCE_KEY "all/silence/"

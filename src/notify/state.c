@@ -22,7 +22,8 @@
 #define WRITE_MS 1000 /* between two rounds, unless a message is delivered */
 enum { FLAG_TOLD = 1, FLAG_DUE = 2 };
 
-static void keep_value(struct notify *n, const struct notifier *from, uint32_t index, const char *value, size_t len)
+static void keep_value(struct notify *n, const struct notify_receiver *from, uint32_t index, const char *value,
+                       size_t len)
 {
     char key[sizeof("notify//") + CONFIG_NOTIFY_NAME_MAX + 10];
     snprintf(key, sizeof(key), "notify/%s/%02" PRIu32, from->name, index);
@@ -40,7 +41,7 @@ static void write_line(const struct problem *p, int flags, struct buf *out)
 }
 
 /* The next value; the last one ends the round. */
-static void write_value(struct notify *n, struct notifier *from)
+static void write_value(struct notify *n, struct notify_receiver *from)
 {
     struct notifier_values *v = &from->values;
     struct buf value;
@@ -64,7 +65,7 @@ static void write_value(struct notify *n, struct notifier *from)
     v->n = v->is_writing && v->n > v->next ? v->n : v->next;
 }
 
-uint64_t notify_keep_ms(const struct notifier *from)
+uint64_t notify_keep_ms(const struct notify_receiver *from)
 {
     return from->values.is_writing ? 0 : from->values.is_old ? from->values.next_ms : NEVER_MS;
 }
@@ -96,7 +97,7 @@ void notify_flush(struct notify *n, const struct loop_time *t)
     }
 }
 
-void notify_forget(struct notify *n, struct notifier *from)
+void notify_forget(struct notify *n, struct notify_receiver *from)
 {
     for (uint32_t i = 0; i < from->values.n; i++)
         keep_value(n, from, i, NULL, 0);
@@ -105,7 +106,7 @@ void notify_forget(struct notify *n, struct notifier *from)
 
 /* ── reading ── */
 
-static void recall_line(struct notify *n, struct notifier *to, char *line)
+static void recall_line(struct notify *n, struct notify_receiver *to, char *line)
 {
     int flags, at = 0;
     struct notice x;
@@ -125,7 +126,7 @@ static void recall_line(struct notify *n, struct notifier *to, char *line)
     to->has_due = to->has_due || (flags & FLAG_DUE) != 0;
 }
 
-static void recall(struct notify *n, struct notifier *to, unsigned index, const char *value, size_t len)
+static void recall(struct notify *n, struct notify_receiver *to, unsigned index, const char *value, size_t len)
 {
     char line[NOTICE_LINE_MAX];
     to->values.n = index + 1 > to->values.n ? index + 1 : to->values.n;
@@ -144,7 +145,7 @@ void notify_kept(struct notify *n, const char *key, const void *value, size_t le
     }
     if (sscanf(key, "notify/%63[^/]/%u%n", name, &index, &end) != 2 || key[end] != '\0' || index >= VALUES_MAX)
         return;
-    struct notifier *to = notify_find(n, name);
+    struct notify_receiver *to = notify_find(n, name);
     if (to != NULL && !n->is_leader)
         recall(n, to, index, value, len);
 }

@@ -18,7 +18,7 @@
 #define SCAN_MAX     4096 /* changes looked at per call: most may be of other services */
 #define FRAME_FIELDS 10
 
-struct channel {
+struct subscription {
     char *name; /* as subscribed; owned, `folded` is in the same block */
     char *folded;
     bool is_pattern;
@@ -29,7 +29,7 @@ struct watch {
     uint64_t revision;                  /* what happened up to it is written; of events: the number of a notice */
     char service[SERVICE_NAME_MAX + 1]; /* WATCH: the only one, folded; "": all */
     struct registry_cursor walk;        /* in_snapshot */
-    struct channel *channels;           /* owned */
+    struct subscription *channels;      /* owned */
     size_t n_channels, cap;
 };
 
@@ -111,7 +111,7 @@ bool watch_is_subscription(const struct watch *w)
 
 /* ── channels ── */
 
-static struct channel *find_channel(const struct watch *w, const char *name, bool is_pattern)
+static struct subscription *find_channel(const struct watch *w, const char *name, bool is_pattern)
 {
     for (size_t i = 0; i < w->n_channels; i++)
         if (w->channels[i].is_pattern == is_pattern && strcmp(w->channels[i].name, name) == 0)
@@ -129,7 +129,7 @@ int watch_subscribe(struct watch *w, const char *name, bool is_pattern)
         return ERR_LIMIT;
     if (w->n_channels == w->cap) {
         size_t cap = w->cap == 0 ? 4 : w->cap * 2;
-        struct channel *channels = realloc(w->channels, cap * sizeof(*channels));
+        struct subscription *channels = realloc(w->channels, cap * sizeof(*channels));
         if (channels == NULL)
             return ERR_NOMEM;
         w->channels = channels;
@@ -140,13 +140,13 @@ int watch_subscribe(struct watch *w, const char *name, bool is_pattern)
         return ERR_NOMEM;
     memcpy(text, name, len);
     w->channels[w->n_channels++] =
-        (struct channel){.name = text, .folded = label_fold(name, text + len), .is_pattern = is_pattern};
+        (struct subscription){.name = text, .folded = label_fold(name, text + len), .is_pattern = is_pattern};
     return 0;
 }
 
 void watch_unsubscribe(struct watch *w, const char *name, bool is_pattern)
 {
-    struct channel *c = find_channel(w, name, is_pattern);
+    struct subscription *c = find_channel(w, name, is_pattern);
 
     if (c == NULL)
         return;
@@ -204,7 +204,7 @@ static void write_json(struct buf *out, const struct change *c)
 
 #define JSON_MAX 1024 /* bytes; names and an address, all bounded */
 
-static bool channel_matches(const struct channel *c, const char *folded)
+static bool channel_matches(const struct subscription *c, const char *folded)
 {
     if (c->is_pattern)
         return fnmatch(c->folded, folded, 0) == 0;
@@ -219,7 +219,7 @@ static void write_messages(struct watch *w, struct resp_writer *out, const struc
     (void)label_fold(c->service, folded);
     buf_init(&json, JSON_MAX);
     for (size_t i = 0; i < w->n_channels; i++) {
-        const struct channel *ch = &w->channels[i];
+        const struct subscription *ch = &w->channels[i];
         if (!channel_matches(ch, folded))
             continue;
         if (json.len == 0)

@@ -62,7 +62,7 @@ void shared_tell(struct registry *r, struct effects *out, size_t from)
 /* ── copies ── */
 
 /* What a copy needs, taken before anything changes. */
-struct copy {
+struct replica_update {
     const struct store_record *rec;
     struct entry *entry;
     bool is_same;                   /* the description is the one that is there */
@@ -70,7 +70,7 @@ struct copy {
     struct instance_checks *checks; /* room, if is_begun */
 };
 
-static void describe(struct registry *r, const struct copy *c, uint64_t now_ms)
+static void describe(struct registry *r, const struct replica_update *c, uint64_t now_ms)
 {
     struct entry *e = c->entry;
     if (e->pub.desc != NULL && !c->is_same)
@@ -85,7 +85,7 @@ static void describe(struct registry *r, const struct copy *c, uint64_t now_ms)
 }
 
 /* Another node keeps the lease, or it begins here, or it goes on as it was. */
-static void change_owner(struct registry *r, const struct copy *c, uint64_t now_ms)
+static void change_owner(struct registry *r, const struct replica_update *c, uint64_t now_ms)
 {
     struct entry *e = c->entry;
     if (c->rec->owner != NULL) {
@@ -100,7 +100,7 @@ static void change_owner(struct registry *r, const struct copy *c, uint64_t now_
     entry_own(e, c->rec->owner);
 }
 
-static void copy_instance(struct registry *r, const struct copy *c, uint64_t now_ms, struct effects *out)
+static void copy_instance(struct registry *r, const struct replica_update *c, uint64_t now_ms, struct effects *out)
 {
     struct entry *e = c->entry;
     struct description *old_desc = e->pub.desc;
@@ -119,7 +119,7 @@ static void copy_instance(struct registry *r, const struct copy *c, uint64_t now
     guard_follow(r, service_of(e), instance_state_is_served(old) && e->pub.is_failed, now_ms, out);
 }
 
-static void copy_apply(struct registry *r, const struct copy *c, uint64_t now_ms, struct effects *out)
+static void copy_apply(struct registry *r, const struct replica_update *c, uint64_t now_ms, struct effects *out)
 {
     struct entry *e = c->entry;
     const struct store_record *rec = c->rec;
@@ -141,10 +141,10 @@ static void copy_apply(struct registry *r, const struct copy *c, uint64_t now_ms
 }
 
 /* All that it needs, or ERR_NOMEM and nothing has changed. */
-static int copy_prepare(struct registry *r, struct entry *e, const struct store_record *rec, struct copy *out)
+static int copy_prepare(struct registry *r, struct entry *e, const struct store_record *rec, struct replica_update *out)
 {
     const struct instance *i = &e->pub;
-    *out = (struct copy){.rec = rec, .entry = e};
+    *out = (struct replica_update){.rec = rec, .entry = e};
     if (rec->desc == NULL)
         return 0;
     out->is_same = i->desc != NULL && description_is_same(i->desc, rec->desc);
@@ -177,7 +177,7 @@ static bool is_known(const struct entry *e, const struct store_record *rec)
 
 static int copied(struct registry *r, const struct store_record *rec, uint64_t now_ms, struct effects *out)
 {
-    struct copy copy;
+    struct replica_update copy;
     struct entry *e = entry_lookup(r, rec->service, rec->id, 0);
     if (e != NULL && is_known(e, rec))
         return 0;

@@ -129,7 +129,10 @@ struct store_status {
     char failing[ERR_TEXT_MAX]; /* why writes fail at present; "": they do not */
 };
 
-struct store; /* each kind begins with `const struct store_vtable *vtable` */
+/* The first member of every backend's state. */
+struct store {
+    const struct store_vtable *vtable;
+};
 
 struct store_vtable {
     const char *name;

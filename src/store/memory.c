@@ -8,8 +8,8 @@
 
 #define RING_MIN 64
 
-struct store {
-    const struct store_vtable *vtable;
+struct memory_store {
+    struct store base; /* must be first */
     void (*wake)(void *);
     void *wake_arg;
     struct store_news *ring; /* cap is a power of two */
@@ -17,8 +17,9 @@ struct store {
     struct kept kept;
 };
 
-static void memory_close(struct store *s)
+static void memory_close(struct store *store)
 {
+    struct memory_store *s = (struct memory_store *)store;
     if (s == NULL)
         return;
     kept_fini(&s->kept);
@@ -29,17 +30,17 @@ static void memory_close(struct store *s)
 static int memory_open(const char *path, void (*wake)(void *), void *wake_arg, struct store **out, struct err *e)
 {
     (void)path;
-    struct store *s = calloc(1, sizeof(*s));
+    struct memory_store *s = calloc(1, sizeof(*s));
     if (s == NULL)
         return err_set(e, ERR_NOMEM, "out of memory");
-    s->vtable = &store_memory;
+    s->base.vtable = &store_memory;
     s->wake = wake;
     s->wake_arg = wake_arg;
     if (kept_init(&s->kept) != 0) {
-        memory_close(s);
+        memory_close(&s->base);
         return err_set(e, ERR_NOMEM, "out of memory");
     }
-    *out = s;
+    *out = &s->base;
     return 0;
 }
 
@@ -56,7 +57,7 @@ static int memory_load(struct store *s, int (*each)(const struct store_record *r
     return 0;
 }
 
-static int grow(struct store *s)
+static int grow(struct memory_store *s)
 {
     size_t cap = s->cap > 0 ? s->cap * 2 : RING_MIN;
     struct store_news *ring = malloc(cap * sizeof(*ring));
@@ -71,8 +72,9 @@ static int grow(struct store *s)
     return 0;
 }
 
-static int memory_submit(struct store *s, const struct store_op *op)
+static int memory_submit(struct store *store, const struct store_op *op)
 {
+    struct memory_store *s = (struct memory_store *)store;
     if (s->n == s->cap && grow(s) != 0)
         return ERR_NOMEM;
     s->ring[(s->first + s->n) & (s->cap - 1)] = (struct store_news){.kind = NEWS_DONE, .ticket = op->ticket};
@@ -82,8 +84,9 @@ static int memory_submit(struct store *s, const struct store_op *op)
     return 0;
 }
 
-static size_t memory_poll(struct store *s, struct store_news *out, size_t cap)
+static size_t memory_poll(struct store *store, struct store_news *out, size_t cap)
 {
+    struct memory_store *s = (struct memory_store *)store;
     size_t n = 0;
     while (n < cap && s->n > 0) {
         out[n++] = s->ring[s->first];
@@ -93,16 +96,18 @@ static size_t memory_poll(struct store *s, struct store_news *out, size_t cap)
     return n;
 }
 
-static int memory_keep(struct store *s, const char *key, const void *value, size_t len)
+static int memory_keep(struct store *store, const char *key, const void *value, size_t len)
 {
+    struct memory_store *s = (struct memory_store *)store;
     int rc = kept_set(&s->kept, key, value, len);
     if (rc == 0 && len == 0)
         kept_drop(&s->kept, kept_find(&s->kept, key));
     return rc;
 }
 
-static int memory_kept(struct store *s, kept_visit *each, void *arg, struct err *e)
+static int memory_kept(struct store *store, kept_visit *each, void *arg, struct err *e)
 {
+    struct memory_store *s = (struct memory_store *)store;
     (void)e;
     return kept_each(&s->kept, each, arg);
 }

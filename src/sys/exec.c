@@ -35,7 +35,7 @@
 #define READ_SIZE 4096
 #define REAP_MS   200 /* at the end of the server: how long a killed program may take to go */
 
-struct job {
+struct child_process {
     struct list link; /* in runner->running or runner->dying */
     struct program_runner *runner;
     void *arg;
@@ -71,13 +71,13 @@ char *program_describe(const struct program_result *r, char *out, size_t cap)
 
 /* ── the end of a job ── */
 
-static void kill_group(const struct job *j)
+static void kill_group(const struct child_process *j)
 {
     if (kill(-j->pid, SIGKILL) != 0)
         kill(j->pid, SIGKILL); /* it did not get as far as setsid */
 }
 
-static void close_pipe(struct job *j)
+static void close_pipe(struct child_process *j)
 {
     if (j->pipe < 0)
         return;
@@ -86,7 +86,7 @@ static void close_pipe(struct job *j)
     j->pipe = -1;
 }
 
-static void job_free(struct job *j)
+static void job_free(struct child_process *j)
 {
     close_pipe(j);
     ev_timer_stop(j->runner->loop, &j->on_timeout);
@@ -97,7 +97,7 @@ static void job_free(struct job *j)
     free(j);
 }
 
-static void give(struct job *j, int status, const char *how)
+static void give(struct child_process *j, int status, const char *how)
 {
     char output[KEPT_MAX + 1];
     struct program_runner *r = j->runner;
@@ -115,7 +115,7 @@ static void give(struct job *j, int status, const char *how)
 }
 
 /* Gives the result now and leaves the reaping to on_exit. */
-static void kill_and_give(struct job *j, const char *how)
+static void kill_and_give(struct child_process *j, const char *how)
 {
     kill_group(j);
     close_pipe(j);
@@ -128,7 +128,7 @@ static void kill_and_give(struct job *j, const char *how)
 /* ── the life of a job ── */
 
 /* Reads what is there. False when the program wrote too much. */
-static bool read_output(struct job *j)
+static bool read_output(struct child_process *j)
 {
     char scratch[READ_SIZE];
     ssize_t n;
@@ -147,7 +147,7 @@ static bool read_output(struct job *j)
 
 static void on_output(struct ev_loop *loop, ev_io *io, int revents)
 {
-    struct job *j = io->data;
+    struct child_process *j = io->data;
     if (!read_output(j)) {
         char how[64];
         snprintf(how, sizeof(how), "killed after %zu bytes of output", j->read_max);
@@ -157,7 +157,7 @@ static void on_output(struct ev_loop *loop, ev_io *io, int revents)
 
 static void on_timeout(struct ev_loop *loop, ev_timer *timer, int revents)
 {
-    struct job *j = timer->data;
+    struct child_process *j = timer->data;
     char duration[DURATION_TEXT_MAX], how[64];
     snprintf(how, sizeof(how), "timeout after %s", duration_format(j->timeout_ms, duration));
     kill_and_give(j, how);
@@ -175,7 +175,7 @@ static int status_of(const siginfo_t *end, char *how, size_t cap)
 
 static void on_exit_of(struct ev_loop *loop, ev_io *io, int revents)
 {
-    struct job *j = io->data;
+    struct child_process *j = io->data;
     kill_group(j); /* what it left behind; before the reaping the group's number cannot be another's */
     siginfo_t end = {.si_signo = 0};
     int rc = waitid(P_PIDFD, (id_t)j->pidfd, &end, WEXITED);
@@ -193,7 +193,7 @@ static void on_exit_of(struct ev_loop *loop, ev_io *io, int revents)
 
 /* ── the start ── */
 
-static void watch(struct job *j)
+static void watch(struct child_process *j)
 {
     struct ev_loop *loop = j->runner->loop;
     ev_io_init(&j->on_output, on_output, j->pipe, EV_READ);
@@ -221,7 +221,7 @@ static int open_input(const struct program_job *job)
 }
 
 /* pid, pipe and pidfd of the job, or none of them. */
-static int spawn(struct job *j, const struct program_job *job)
+static int spawn(struct child_process *j, const struct program_job *job)
 {
     int ends[2], input = open_input(job);
     if (input < 0)
@@ -255,10 +255,10 @@ int program_start(struct program_runner *r, const struct program_job *job, struc
 {
     if (r->n_dying >= DYING_MAX)
         return err_set(e, ERR_IO, "%u killed programs have not ended yet", r->n_dying);
-    struct job *j = malloc(sizeof(*j));
+    struct child_process *j = malloc(sizeof(*j));
     if (j == NULL)
         return err_set(e, ERR_NOMEM, "%s", err_meaning(ERR_NOMEM));
-    *j = (struct job){
+    *j = (struct child_process){
         .runner = r,
         .arg = job->arg,
         .number = job->number,
@@ -295,9 +295,9 @@ int program_runner_new(struct ev_loop *loop, program_done_fn *done, struct progr
 static void end_all(struct list *jobs)
 {
     for (struct list *at = jobs->next; at != jobs; at = at->next)
-        kill_group(CONTAINER_OF(at, struct job, link));
+        kill_group(CONTAINER_OF(at, struct child_process, link));
     while (!list_is_empty(jobs)) {
-        struct job *j = CONTAINER_OF(jobs->next, struct job, link);
+        struct child_process *j = CONTAINER_OF(jobs->next, struct child_process, link);
         siginfo_t end;
         struct pollfd fd = {.fd = j->pidfd, .events = POLLIN};
         if (poll(&fd, 1, REAP_MS) == 1)

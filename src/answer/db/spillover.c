@@ -14,7 +14,7 @@
 
 #define SCALE_BITS 28
 
-struct plan {
+struct spillover_plan {
     size_t n;
     uint64_t expected[SPILL_REGIONS_MAX], healthy[SPILL_REGIONS_MAX];
     uint64_t room[SPILL_REGIONS_MAX];  /* load up to 100 / threshold of normal */
@@ -24,7 +24,7 @@ struct plan {
     uint32_t flow[SPILL_REGIONS_MAX * SPILL_REGIONS_MAX]; /* n * n are in use */
 };
 
-static void add_flow(struct plan *p, size_t from, size_t to, uint64_t amount)
+static void add_flow(struct spillover_plan *p, size_t from, size_t to, uint64_t amount)
 {
     p->flow[from * p->n + to] += (uint32_t)amount;
     p->load[to] += amount;
@@ -56,10 +56,10 @@ static uint64_t scaled(uint64_t weight, int shift)
 }
 
 /* False: nothing is served. */
-static bool plan_init(struct plan *p, const struct spill_region *regions, size_t n, unsigned threshold)
+static bool plan_init(struct spillover_plan *p, const struct spill_region *regions, size_t n, unsigned threshold)
 {
     uint64_t all = 0, all_expected = 0, all_healthy = 0, largest = 0;
-    memset(p, 0, offsetof(struct plan, flow) + n * n * sizeof(p->flow[0]));
+    memset(p, 0, offsetof(struct spillover_plan, flow) + n * n * sizeof(p->flow[0]));
     p->n = n;
     for (size_t i = 0; i < n; i++)
         all += expected_of(&regions[i]);
@@ -80,7 +80,7 @@ static bool plan_init(struct plan *p, const struct spill_region *regions, size_t
 
 /* Each region offers its rest to its `turn`-th near one. Where more is offered than there is room all get the same part
  * of it. */
-static void fill_near(struct plan *p, const struct spill_region *regions, size_t turn)
+static void fill_near(struct spillover_plan *p, const struct spill_region *regions, size_t turn)
 {
     uint64_t offered[SPILL_REGIONS_MAX] = {0}, room[SPILL_REGIONS_MAX];
     for (size_t i = 0; i < p->n; i++) {
@@ -99,7 +99,7 @@ static void fill_near(struct plan *p, const struct spill_region *regions, size_t
 /* How much each region takes of `rest` when the least loaded ones are filled up to one level: level * healthy - load,
  * with level = (rest + their loads) / their healthy weight. Who stands above it takes nothing, which lowers it for the
  * others. */
-static void water_fill(const struct plan *p, uint64_t rest, uint64_t takes[SPILL_REGIONS_MAX])
+static void water_fill(const struct spillover_plan *p, uint64_t rest, uint64_t takes[SPILL_REGIONS_MAX])
 {
     bool is_out[SPILL_REGIONS_MAX] = {false}, is_settled = false;
     uint64_t load = 0, healthy = 0;
@@ -122,7 +122,7 @@ static void water_fill(const struct plan *p, uint64_t rest, uint64_t takes[SPILL
         takes[i] = is_out[i] ? 0 : load * p->healthy[i] / healthy - p->load[i];
 }
 
-static void fill_all(struct plan *p)
+static void fill_all(struct spillover_plan *p)
 {
     uint64_t takes[SPILL_REGIONS_MAX], rests[SPILL_REGIONS_MAX], rest = 0;
     for (size_t i = 0; i < p->n; i++)
@@ -139,7 +139,7 @@ static void fill_all(struct plan *p)
 
 /* Who gets a slot that rounding has left over: of those below their limit the one that lacks most of a slot. There may
  * be none, when all that this region spills to is small against a slot of it: then whoever is loaded least with it. */
-static size_t next_slot(const struct plan *p, size_t from, const uint8_t *row, const uint64_t *load)
+static size_t next_slot(const struct spillover_plan *p, size_t from, const uint8_t *row, const uint64_t *load)
 {
     const uint32_t *flow = &p->flow[from * p->n];
     uint64_t slot = p->expected[from];
@@ -159,7 +159,7 @@ static size_t next_slot(const struct plan *p, size_t from, const uint8_t *row, c
     return best < p->n ? best : idle;
 }
 
-static void deal_slots(const struct plan *p, uint8_t *shares)
+static void deal_slots(const struct spillover_plan *p, uint8_t *shares)
 {
     uint64_t load[SPILL_REGIONS_MAX] = {0}; /* in slots times weight */
     unsigned left[SPILL_REGIONS_MAX];
@@ -184,7 +184,7 @@ static void deal_slots(const struct plan *p, uint8_t *shares)
 /* ── regions where nothing is expected ── */
 
 /* All slots by healthy weight over the near regions, or over all. False: nothing is served in them. */
-static bool spread(const struct plan *p, const struct spill_region *r, bool is_near, uint8_t *row)
+static bool spread(const struct spillover_plan *p, const struct spill_region *r, bool is_near, uint8_t *row)
 {
     size_t n = is_near ? r->n_near : p->n;
     uint64_t all = 0, before = 0;
@@ -201,7 +201,7 @@ static bool spread(const struct plan *p, const struct spill_region *r, bool is_n
 
 void spill_plan(const struct spill_region *regions, size_t n, unsigned threshold, uint8_t *shares)
 {
-    struct plan p;
+    struct spillover_plan p;
     size_t turns = 0;
     must(n <= SPILL_REGIONS_MAX && threshold >= 1 && threshold <= 100);
     memset(shares, 0, n * n);

@@ -75,20 +75,20 @@ void table_prefetch_slots(const struct table *t, uint64_t hash)
 }
 
 /* The nodes that a hash may mean, one after the other: those behind slots with its fingerprint. */
-struct probe {
+struct table_cursor {
     const struct table_slots *slots; /* NULL: the shard is empty */
     uint64_t fingerprint;
     uint32_t at;
 };
 
-static inline struct probe probe_begin(const struct table *t, uint64_t hash)
+static inline struct table_cursor probe_begin(const struct table *t, uint64_t hash)
 {
     const struct table_slots *s = atomic_load_explicit(&shard_of(t, hash)->slots, memory_order_acquire);
-    return (struct probe){.slots = s, .fingerprint = fingerprint(hash), .at = (uint32_t)hash};
+    return (struct table_cursor){.slots = s, .fingerprint = fingerprint(hash), .at = (uint32_t)hash};
 }
 
 /* NULL: there is none any more. */
-static inline struct answer_node *probe_next(struct probe *p)
+static inline struct answer_node *probe_next(struct table_cursor *p)
 {
     const struct table_slots *s = p->slots;
     if (s == NULL)
@@ -104,7 +104,7 @@ static inline struct answer_node *probe_next(struct probe *p)
 
 const struct answer_node *table_guess(const struct table *t, uint64_t hash)
 {
-    struct probe p = probe_begin(t, hash);
+    struct table_cursor p = probe_begin(t, hash);
     const struct answer_node *n = probe_next(&p);
     if (n != NULL) {
         __builtin_prefetch(n);
@@ -121,7 +121,7 @@ bool table_is_guess(const struct answer_node *n, const uint8_t *loose, const uin
 const struct answer_node *table_find(const struct table *t, uint64_t hash, const uint8_t *loose, const uint8_t *exact,
                                      size_t len)
 {
-    struct probe p = probe_begin(t, hash);
+    struct table_cursor p = probe_begin(t, hash);
     const struct answer_node *empty = NULL;
     for (const struct answer_node *n; (n = probe_next(&p)) != NULL;) {
         if (!node_is(n, loose, exact, len))
@@ -136,7 +136,7 @@ const struct answer_node *table_find(const struct table *t, uint64_t hash, const
 const struct roster *table_roster(const struct table *t, uint64_t hash, const uint8_t *loose, const uint8_t *exact,
                                   size_t len)
 {
-    struct probe p = probe_begin(t, hash);
+    struct table_cursor p = probe_begin(t, hash);
     for (const struct answer_node *n; (n = probe_next(&p)) != NULL;) {
         const struct roster *r = atomic_load_explicit(&n->roster, memory_order_acquire);
         if (r != NULL && node_is(n, loose, exact, len))
@@ -147,7 +147,7 @@ const struct roster *table_roster(const struct table *t, uint64_t hash, const ui
 
 void table_each_hash(const struct table *t, uint64_t hash, void (*each)(void *arg, struct answer_node *n), void *arg)
 {
-    struct probe p = probe_begin(t, hash);
+    struct table_cursor p = probe_begin(t, hash);
     for (struct answer_node *n; (n = probe_next(&p)) != NULL;)
         if (n->hash == hash)
             each(arg, n);

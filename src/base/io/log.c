@@ -49,7 +49,7 @@ static _Atomic enum log_sink log_sink = LOG_SINK_STDERR;
 static pthread_mutex_t log_lock = PTHREAD_MUTEX_INITIALIZER; /* of the next line */
 static uint64_t log_n_lost;
 
-struct line {
+struct log_line {
     size_t len;
     bool cut;
     char text[LOG_LINE_MAX];
@@ -87,7 +87,7 @@ enum log_level log_get_level(void)
     return atomic_load_explicit(&log_level, memory_order_relaxed);
 }
 
-static void line_put(struct line *l, const char *s, size_t len)
+static void line_put(struct log_line *l, const char *s, size_t len)
 {
     if (l->cut || len > LOG_LINE_ROOM - l->len) {
         l->cut = true;
@@ -98,7 +98,7 @@ static void line_put(struct line *l, const char *s, size_t len)
 }
 
 /* For what must follow a cut: the bytes kept back by LOG_LINE_ROOM. */
-static void line_put_reserved(struct line *l, const char *s)
+static void line_put_reserved(struct log_line *l, const char *s)
 {
     size_t len = strlen(s);
     memcpy(l->text + l->len, s, len);
@@ -132,7 +132,7 @@ static const char *quoted_char(const uint8_t *s, size_t len, size_t *n, char out
     return out;
 }
 
-static void put_value(struct line *l, const char *value)
+static void put_value(struct log_line *l, const char *value)
 {
     if (value == NULL) {
         line_put(l, "-", 1);
@@ -156,7 +156,7 @@ static void put_value(struct line *l, const char *value)
         line_put_reserved(l, "\"");
 }
 
-static void put_pair(struct line *l, const char *key, const char *value)
+static void put_pair(struct log_line *l, const char *key, const char *value)
 {
     if (l->cut)
         return;
@@ -168,7 +168,7 @@ static void put_pair(struct line *l, const char *key, const char *value)
 }
 
 /* What a line begins with: a time for people and files, a priority for the journal, nothing for syslog. */
-static void put_head(struct line *l, enum log_sink sink, enum log_level level)
+static void put_head(struct log_line *l, enum log_sink sink, enum log_level level)
 {
     char text[LOG_TIME_MAX];
     struct timespec now;
@@ -185,7 +185,7 @@ static void put_head(struct line *l, enum log_sink sink, enum log_level level)
 }
 
 /* To stderr if it takes a whole line now. A full disk or a broken pipe loses the line, too. */
-static bool write_now(const struct line *l, enum log_sink sink)
+static bool write_now(const struct log_line *l, enum log_sink sink)
 {
     ssize_t len = (ssize_t)l->len;
     if (sink == LOG_SINK_JOURNAL) {
@@ -197,7 +197,7 @@ static bool write_now(const struct line *l, enum log_sink sink)
     return poll(&fd, 1, 0) == 1 && (fd.revents & POLLOUT) != 0 && write(STDERR_FILENO, l->text, l->len) == len;
 }
 
-static void write_line(struct line *l, enum log_sink sink)
+static void write_line(struct log_line *l, enum log_sink sink)
 {
     char lost[LOG_LOST_MAX];
     int saved = errno;
@@ -221,7 +221,7 @@ void log_event(enum log_level level, const char *event, ...)
         return;
 
     enum log_sink sink = atomic_load(&log_sink);
-    struct line l = {.len = 0};
+    struct log_line l = {.len = 0};
     put_head(&l, sink, level);
     line_put(&l, "level=", 6);
     put_value(&l, log_levels[level].name);

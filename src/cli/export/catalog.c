@@ -264,19 +264,19 @@ static int take_service(struct client *c, const char *name, const struct catalog
 
 /* ── names ── */
 
-struct names {
+struct name_list {
     char **items;
     size_t n, cap;
 };
 
-static void names_fini(struct names *names)
+static void names_fini(struct name_list *names)
 {
     for (size_t i = 0; i < names->n; i++)
         free(names->items[i]);
     free(names->items);
 }
 
-static int names_put(struct names *names, const char *name, struct err *e)
+static int names_put(struct name_list *names, const char *name, struct err *e)
 {
     int rc = service_name_check(name, e);
     if (rc != 0)
@@ -302,7 +302,7 @@ static int compare_names(const void *a, const void *b)
     return strcmp(label_fold(*(char *const *)a, one), label_fold(*(char *const *)b, other));
 }
 
-static int read_names(struct client *c, struct names *names, struct err *e)
+static int read_names(struct client *c, struct name_list *names, struct err *e)
 {
     struct buf request;
     struct reply r;
@@ -326,7 +326,7 @@ static int read_names(struct client *c, struct names *names, struct err *e)
 }
 
 /* In the order of comparison, each once. */
-static void names_sort(struct names *names)
+static void names_sort(struct name_list *names)
 {
     size_t kept = 0;
     if (names->n > 0)
@@ -341,7 +341,7 @@ static void names_sort(struct names *names)
 
 /* ── all of them ── */
 
-static int read_services(struct client *c, const struct names *names, const struct catalog_reader *reader,
+static int read_services(struct client *c, const struct name_list *names, const struct catalog_reader *reader,
                          struct err *e)
 {
     struct collection scratch = {NULL, 0, 0};
@@ -365,7 +365,7 @@ static int read_services(struct client *c, const struct names *names, const stru
 int catalog_read(struct client *c, const char *const *names, size_t n_names, const struct catalog_reader *reader,
                  struct err *e)
 {
-    struct names all = {NULL, 0, 0};
+    struct name_list all = {NULL, 0, 0};
     int rc = n_names == 0 ? read_names(c, &all, e) : 0;
     for (size_t i = 0; i < n_names && rc == 0; i++)
         rc = names_put(&all, names[i], e);

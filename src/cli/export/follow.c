@@ -25,14 +25,14 @@
 #define SILENCES        2 /* times the timeout of a request: then the server is asked what is new */
 
 /* What changes the file without a frame, as INFO has it. */
-struct figures {
+struct info_counters {
     uint64_t services, guards, guards_total;
 };
 
 struct follower {
     struct export *x;
     struct client watch, read;
-    struct figures figures; /* when INFO was last asked */
+    struct info_counters figures; /* when INFO was last asked */
     struct backoff backoff;
     int signal_fd;
     uint64_t written_ms; /* clock_mono_ms of the last time the file was written, or tried */
@@ -55,7 +55,7 @@ static const char *info_digits(const char *text, const char *line)
 /* True if they are others than the last time. */
 static bool take_figures(struct follower *f, const char *text)
 {
-    const struct figures was = f->figures;
+    const struct info_counters was = f->figures;
     f->figures.services = strtoull(info_digits(text, "\nservices:"), NULL, 10);
     f->figures.guards = strtoull(info_digits(text, "\nguards:"), NULL, 10);
     f->figures.guards_total = strtoull(info_digits(text, "\nguards_total:"), NULL, 10);

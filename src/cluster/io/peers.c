@@ -36,7 +36,7 @@
 #define READ_MAX     65536
 #define INPUT_MAX    (2 * READ_MAX)
 
-struct question {
+struct peer_request {
     struct list link;  /* in peer->asked, peers->ended or peers->free */
     struct peer *peer; /* who is asked; NULL: nobody, or not any more */
     peer_done *done;
@@ -75,7 +75,7 @@ struct links {
     uint64_t timer_ms;
     struct peers_counts counts;
     uint32_t n_places, n_busy; /* of `questions`: ever used; in use now */
-    struct question questions[PEERS_QUESTIONS];
+    struct peer_request questions[PEERS_QUESTIONS];
 };
 
 static struct links *links(struct peers *p)
@@ -90,9 +90,9 @@ static uint64_t now_ms(const struct links *p)
 
 /* ── places ── */
 
-static struct question *take_place(struct links *p)
+static struct peer_request *take_place(struct links *p)
 {
-    struct question *q;
+    struct peer_request *q;
 
     must(p->n_busy < PEERS_QUESTIONS);
     p->n_busy++;
@@ -101,26 +101,26 @@ static struct question *take_place(struct links *p)
         list_init(&q->link);
         return q;
     }
-    q = CONTAINER_OF(p->free.next, struct question, link);
+    q = CONTAINER_OF(p->free.next, struct peer_request, link);
     list_remove(&q->link);
     return q;
 }
 
-static uint32_t number_of(const struct links *p, const struct question *q)
+static uint32_t number_of(const struct links *p, const struct peer_request *q)
 {
     return (uint32_t)(q - p->questions) | (uint32_t)q->round << PLACE_BITS;
 }
 
 /* NULL: that question has ended, or was not for this peer. */
-static struct question *question_of(struct peer *peer, uint32_t number)
+static struct peer_request *question_of(struct peer *peer, uint32_t number)
 {
-    struct question *q = &peer->peers->questions[number & (PEERS_QUESTIONS - 1)];
+    struct peer_request *q = &peer->peers->questions[number & (PEERS_QUESTIONS - 1)];
 
     return q->peer == peer && number_of(peer->peers, q) == number ? q : NULL;
 }
 
 /* `text` may be NULL. */
-static void end_question(struct links *p, struct question *q, int code, uint32_t lease_ms, const char *text)
+static void end_question(struct links *p, struct peer_request *q, int code, uint32_t lease_ms, const char *text)
 {
     q->code = code;
     q->lease_ms = lease_ms;
@@ -144,8 +144,8 @@ static void tell_ended(struct links *p)
     list_init(&now);
     list_splice(&now, &p->ended);
     while (!list_is_empty(&now)) {
-        struct question *q = CONTAINER_OF(now.next, struct question, link);
-        struct question end = *q;
+        struct peer_request *q = CONTAINER_OF(now.next, struct peer_request, link);
+        struct peer_request end = *q;
         list_remove(&q->link);
         list_push(&p->free, &q->link);
         p->n_busy--;
@@ -175,7 +175,7 @@ static void disconnect(struct peer *peer)
     peer->is_known = false;
     peer->state = PEER_CLOSED;
     while (!list_is_empty(&peer->asked))
-        end_question(peer->peers, CONTAINER_OF(peer->asked.next, struct question, link), ERR_UNAVAILABLE, 0, NULL);
+        end_question(peer->peers, CONTAINER_OF(peer->asked.next, struct peer_request, link), ERR_UNAVAILABLE, 0, NULL);
 }
 
 /* It is of no use now; others take over what it owned. */
@@ -241,7 +241,7 @@ static int take_introduction(struct peer *peer, const struct passed_answer *a, s
 
 static int take_answer(struct peer *peer, const struct passed_answer *a, struct err *why)
 {
-    struct question *q;
+    struct peer_request *q;
 
     if (!peer->is_known)
         return take_introduction(peer, a, why);
@@ -408,7 +408,7 @@ static void ask(struct peers *peers, const struct peer_address *to, const struct
 {
     struct links *p = links(peers);
     bool is_full = p->n_busy >= PEERS_QUESTIONS - PLACES_SPARE;
-    struct question *q = take_place(p);
+    struct peer_request *q = take_place(p);
     struct peer *peer = is_full ? NULL : reach(p, to);
     size_t mark;
 
@@ -438,7 +438,7 @@ static void ask(struct peers *peers, const struct peer_address *to, const struct
 static void end_late(struct peer *peer)
 {
     while (!list_is_empty(&peer->asked)) {
-        struct question *q = CONTAINER_OF(peer->asked.next, struct question, link);
+        struct peer_request *q = CONTAINER_OF(peer->asked.next, struct peer_request, link);
         if (q->deadline_ms > now_ms(peer->peers))
             return;
         if (peer->heard_ms < q->asked_ms) {
@@ -469,7 +469,7 @@ void peers_flush(struct peers *peers)
         if (peer->state == PEER_OPEN && peer->out.len > 0 && (peer->io.events & EV_WRITE) == 0)
             send_output(peer);
         if (!list_is_empty(&peer->asked)) {
-            uint64_t first_ms = CONTAINER_OF(peer->asked.next, struct question, link)->deadline_ms;
+            uint64_t first_ms = CONTAINER_OF(peer->asked.next, struct peer_request, link)->deadline_ms;
             next_ms = first_ms < next_ms ? first_ms : next_ms;
         }
     }
@@ -509,7 +509,7 @@ void peers_free(struct peers *peers)
     while (!list_is_empty(&p->peers))
         free_peer(CONTAINER_OF(p->peers.next, struct peer, link));
     for (struct list *at = p->ended.next; at != &p->ended; at = at->next)
-        free(CONTAINER_OF(at, struct question, link)->text);
+        free(CONTAINER_OF(at, struct peer_request, link)->text);
     ev_timer_stop(p->options.loop, &p->timer);
     ev_timer_stop(p->options.loop, &p->ending);
     free(p);

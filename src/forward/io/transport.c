@@ -30,7 +30,7 @@
 #define RANDOM_WORDS 512
 #define RECEIVE_TURN 32 /* datagrams of one path before others have their turn */
 
-struct stream { /* of a path over TCP */
+struct upstream_stream { /* of a path over TCP */
     uint8_t out[2 + FORWARD_QUERY_MAX];
     uint16_t out_at, out_len;
     uint8_t head[2]; /* the answer's length */
@@ -41,8 +41,8 @@ struct stream { /* of a path over TCP */
 struct path {
     struct ev_io io;
     struct forwarder *forwarder;
-    uint32_t serial;       /* another one each time that it is opened */
-    struct stream *stream; /* NULL: UDP */
+    uint32_t serial;                /* another one each time that it is opened */
+    struct upstream_stream *stream; /* NULL: UDP */
 };
 
 struct waiter {
@@ -135,7 +135,7 @@ static void on_datagram(struct ev_loop *loop, struct ev_io *io, int events)
 /* Writes the rest of the query. False: the connection has failed. */
 static bool stream_write(struct path *p)
 {
-    struct stream *s = p->stream;
+    struct upstream_stream *s = p->stream;
     ssize_t n = send(p->io.fd, s->out + s->out_at, (size_t)(s->out_len - s->out_at), MSG_NOSIGNAL | MSG_DONTWAIT);
     if (n < 0)
         return errno == EAGAIN || errno == EINTR;
@@ -151,7 +151,7 @@ static bool stream_write(struct path *p)
 /* Reads the length, then the answer; `*len` is set when it is there. False: the connection has failed. */
 static bool stream_read(struct path *p, size_t *len)
 {
-    struct stream *s = p->stream;
+    struct upstream_stream *s = p->stream;
     size_t want = s->in_at < 2 ? 2 : 2 + (size_t)wire_get16(s->head);
     uint8_t *to = s->in_at < 2 ? s->head + s->in_at : s->in + s->in_at - 2;
     ssize_t n = recv(p->io.fd, to, want - s->in_at, MSG_DONTWAIT);

@@ -36,7 +36,7 @@
 #define NAMES_KEPT_S   60L   /* then a name is resolved again */
 #define URL_MAX        (CHECK_HOST_MAX + CHECK_PATH_MAX + 32)
 
-struct transfer {
+struct probe_transfer {
     struct list link; /* in net->running or net->idle */
     CURL *easy;
     struct curl_slist *address; /* that it connects to, if not the one of its URL */
@@ -73,7 +73,7 @@ static bool is_ours(CURLcode code, long os_errno)
     return is_short && code == CURLE_COULDNT_CONNECT;
 }
 
-static void explain(const struct transfer *t, CURLcode code, long os_errno, char *out, size_t cap)
+static void explain(const struct probe_transfer *t, CURLcode code, long os_errno, char *out, size_t cap)
 {
     char timeout[DURATION_TEXT_MAX];
     if (code == CURLE_OPERATION_TIMEDOUT) {
@@ -93,7 +93,7 @@ static void explain(const struct transfer *t, CURLcode code, long os_errno, char
     }
 }
 
-static enum check_status judge(const struct transfer *t, CURLcode code, char *out, size_t cap)
+static enum check_status judge(const struct probe_transfer *t, CURLcode code, char *out, size_t cap)
 {
     bool is_cut = code == CURLE_WRITE_ERROR && t->body_len > BODY_MAX;
     if (code != CURLE_OK && !is_cut) {
@@ -120,14 +120,14 @@ static enum check_status judge(const struct transfer *t, CURLcode code, char *ou
 
 /* ── transfers ── */
 
-static void transfer_free(struct transfer *t)
+static void transfer_free(struct probe_transfer *t)
 {
     curl_easy_cleanup(t->easy);
     curl_slist_free_all(t->address);
     free(t);
 }
 
-static void transfer_put_back(struct probe_net *n, struct transfer *t)
+static void transfer_put_back(struct probe_net *n, struct probe_transfer *t)
 {
     list_remove(&t->link);
     if (n->n_idle == POOL_MAX) {
@@ -141,7 +141,7 @@ static void transfer_put_back(struct probe_net *n, struct transfer *t)
 static void on_done(void *arg, CURL *easy, CURLcode code)
 {
     struct probe_net *n = arg;
-    struct transfer *t = NULL;
+    struct probe_transfer *t = NULL;
     curl_easy_getinfo(easy, CURLINFO_PRIVATE, &t);
     char output[CHECK_OUTPUT_MAX];
     enum check_status status = judge(t, code, output, sizeof(output));
@@ -156,14 +156,14 @@ static void on_done(void *arg, CURL *easy, CURLcode code)
 
 static size_t drop_body(char *data, size_t size, size_t len, void *arg)
 {
-    struct transfer *t = arg;
+    struct probe_transfer *t = arg;
     t->body_len += size * len;
     return t->body_len > BODY_MAX ? 0 : size * len; /* 0 ends the transfer */
 }
 
 static curl_socket_t open_socket(void *arg, curlsocktype purpose, struct curl_sockaddr *at)
 {
-    struct transfer *t = arg;
+    struct probe_transfer *t = arg;
     int fd = socket(at->family, at->socktype | SOCK_CLOEXEC, at->protocol);
     if (fd < 0)
         t->open_errno = errno;
@@ -171,7 +171,7 @@ static curl_socket_t open_socket(void *arg, curlsocktype purpose, struct curl_so
 }
 
 /* What is the same for every probe. */
-static bool set_common(const struct probe_net *n, struct transfer *t)
+static bool set_common(const struct probe_net *n, struct probe_transfer *t)
 {
     CURL *e = t->easy;
     bool is_set = curl_easy_setopt(e, CURLOPT_PRIVATE, t) == CURLE_OK &&
@@ -198,15 +198,15 @@ static bool set_common(const struct probe_net *n, struct transfer *t)
     return is_set;
 }
 
-static struct transfer *transfer_get(struct probe_net *n)
+static struct probe_transfer *transfer_get(struct probe_net *n)
 {
     if (n->n_idle > 0) {
-        struct transfer *t = CONTAINER_OF(n->idle.next, struct transfer, link);
+        struct probe_transfer *t = CONTAINER_OF(n->idle.next, struct probe_transfer, link);
         list_remove(&t->link);
         n->n_idle--;
         return t;
     }
-    struct transfer *t = calloc(1, sizeof(*t));
+    struct probe_transfer *t = calloc(1, sizeof(*t));
     if (t == NULL)
         return NULL;
     list_init(&t->link);
@@ -227,7 +227,7 @@ static void host_of(const struct probe_job *job, char *out, size_t cap)
 }
 
 /* The instance's host is asked for by its name, but connected to where it is served. */
-static bool set_address(struct transfer *t, const struct probe_job *job)
+static bool set_address(struct probe_transfer *t, const struct probe_job *job)
 {
     char address[ADDRESS_TEXT_MAX], text[ADDRESS_TEXT_MAX + 8];
     curl_slist_free_all(t->address);
@@ -258,7 +258,7 @@ static int shard_of(struct probe_net *n, const struct probe_job *job, const char
     return rc;
 }
 
-static bool set_job(struct probe_net *n, struct transfer *t, const struct probe_job *job)
+static bool set_job(struct probe_net *n, struct probe_transfer *t, const struct probe_job *job)
 {
     const struct check_spec *spec = job->spec;
     bool is_tcp = spec->type == CHECK_TCP;
@@ -285,7 +285,7 @@ static bool set_job(struct probe_net *n, struct transfer *t, const struct probe_
 
 int probe_net_start(struct probe_net *n, const struct probe_job *job, struct err *e)
 {
-    struct transfer *t = transfer_get(n);
+    struct probe_transfer *t = transfer_get(n);
     if (t == NULL)
         return err_set(e, ERR_NOMEM, "no memory for a transfer");
     list_push(&n->running, &t->link);
@@ -324,7 +324,7 @@ int probe_net_new(const struct prober_options *o, struct probe_net **out)
 static void free_all(struct list *transfers)
 {
     while (!list_is_empty(transfers)) {
-        struct transfer *t = CONTAINER_OF(transfers->next, struct transfer, link);
+        struct probe_transfer *t = CONTAINER_OF(transfers->next, struct probe_transfer, link);
         list_remove(&t->link);
         transfer_free(t);
     }
@@ -335,7 +335,7 @@ void probe_net_free(struct probe_net *n)
     if (n == NULL)
         return;
     for (struct list *at = n->running.next; at != &n->running; at = at->next) {
-        struct transfer *t = CONTAINER_OF(at, struct transfer, link);
+        struct probe_transfer *t = CONTAINER_OF(at, struct probe_transfer, link);
         curl_loop_remove(t->loop, t->easy);
     }
     free_all(&n->running);

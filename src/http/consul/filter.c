@@ -14,7 +14,7 @@
 #define WORD_MAX  256
 #define TEXT_MAX  1024 /* it is read for each of thousands of elements, while all others wait */
 
-struct reading {
+struct filter_parser {
     const char *at;
     const json_t *element;
     unsigned depth;
@@ -23,16 +23,16 @@ struct reading {
     bool is_quoted;
 };
 
-static bool either(struct reading *r);
+static bool either(struct filter_parser *r);
 
 /* ── words ── */
 
-static void skip_blanks(struct reading *r)
+static void skip_blanks(struct filter_parser *r)
 {
     r->at += strspn(r->at, " \t\n");
 }
 
-static void take(struct reading *r, const char *from, size_t len)
+static void take(struct filter_parser *r, const char *from, size_t len)
 {
     if (len >= WORD_MAX) {
         r->is_wrong = true;
@@ -43,7 +43,7 @@ static void take(struct reading *r, const char *from, size_t len)
 }
 
 /* A text in quotes, or what stands up to a blank or an operator. */
-static bool word(struct reading *r)
+static bool word(struct filter_parser *r)
 {
     skip_blanks(r);
     r->is_quoted = *r->at == '"' || *r->at == '`';
@@ -65,7 +65,7 @@ static bool word(struct reading *r)
     return len > 0;
 }
 
-static bool accept(struct reading *r, const char *text)
+static bool accept(struct filter_parser *r, const char *text)
 {
     size_t len = strlen(text);
     skip_blanks(r);
@@ -79,7 +79,7 @@ static bool accept(struct reading *r, const char *text)
 /* ── values ── */
 
 /* "Service.Meta.version" or "Meta[\"a.b\"]"; NULL: there is no such thing. Uses the word up. */
-static const json_t *selected(struct reading *r)
+static const json_t *selected(struct filter_parser *r)
 {
     const json_t *at = r->element;
     char *name = r->word;
@@ -137,14 +137,14 @@ static bool is_empty(const json_t *value)
 
 /* ── expressions ── */
 
-static bool wrong(struct reading *r)
+static bool wrong(struct filter_parser *r)
 {
     r->is_wrong = true;
     return false;
 }
 
 /* What follows a selector. */
-static bool test(struct reading *r, const json_t *value)
+static bool test(struct filter_parser *r, const json_t *value)
 {
     if (accept(r, "is")) {
         bool is_not = accept(r, "not");
@@ -159,7 +159,7 @@ static bool test(struct reading *r, const json_t *value)
     return wrong(r);
 }
 
-static bool comparison(struct reading *r)
+static bool comparison(struct filter_parser *r)
 {
     char value[WORD_MAX];
     if (!word(r))
@@ -174,7 +174,7 @@ static bool comparison(struct reading *r)
     return r->is_quoted ? wrong(r) : test(r, selected(r));
 }
 
-static bool one(struct reading *r)
+static bool one(struct filter_parser *r)
 {
     bool is;
     if (r->is_wrong || ++r->depth > DEPTH_MAX)
@@ -192,7 +192,7 @@ static bool one(struct reading *r)
     return is;
 }
 
-static bool both(struct reading *r)
+static bool both(struct filter_parser *r)
 {
     bool is = one(r);
     while (!r->is_wrong && accept(r, "and"))
@@ -200,7 +200,7 @@ static bool both(struct reading *r)
     return is;
 }
 
-static bool either(struct reading *r)
+static bool either(struct filter_parser *r)
 {
     bool is = both(r);
     while (!r->is_wrong && accept(r, "or"))
@@ -210,7 +210,7 @@ static bool either(struct reading *r)
 
 static bool decide(const char *text, const json_t *element, bool *is_wrong)
 {
-    struct reading r = {.at = text, .element = element};
+    struct filter_parser r = {.at = text, .element = element};
     bool is = either(&r);
     skip_blanks(&r);
     *is_wrong = r.is_wrong || *r.at != '\0';

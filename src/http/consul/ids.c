@@ -22,7 +22,7 @@
 
 enum entry_kind { ENTRY_SERVICE, ENTRY_CHECK, ENTRY_NODE };
 
-struct entry {
+struct consul_id_entry {
     struct map_node by_text; /* of the newest only */
     struct map_node by_instance;
     struct list same; /* a ring of those with this kind and text, from the newest to the oldest */
@@ -90,35 +90,35 @@ static uint64_t hash_of_instance(const struct http_ids *ids, const struct instan
 }
 
 /* The newest one. */
-static struct entry *first_entry(const struct http_ids *ids, uint8_t kind, const char *text)
+static struct consul_id_entry *first_entry(const struct http_ids *ids, uint8_t kind, const char *text)
 {
     for (struct map_node *n = map_first(&ids->by_text, hash_of(ids, kind, text)); n != NULL; n = map_next(n)) {
-        struct entry *e = CONTAINER_OF(n, struct entry, by_text);
+        struct consul_id_entry *e = CONTAINER_OF(n, struct consul_id_entry, by_text);
         if (e->kind == kind && strcmp(e->text, text) == 0)
             return e;
     }
     return NULL;
 }
 
-static struct entry *next_entry(const struct entry *e)
+static struct consul_id_entry *next_entry(const struct consul_id_entry *e)
 {
-    struct entry *next = CONTAINER_OF(e->same.next, struct entry, same);
+    struct consul_id_entry *next = CONTAINER_OF(e->same.next, struct consul_id_entry, same);
     return next->is_newest ? NULL : next;
 }
 
-static struct entry *entry_of(const struct http_ids *ids, const struct instance *i)
+static struct consul_id_entry *entry_of(const struct http_ids *ids, const struct instance *i)
 {
     for (struct map_node *n = map_first(&ids->by_instance, hash_of_instance(ids, i)); n != NULL; n = map_next(n)) {
-        struct entry *e = CONTAINER_OF(n, struct entry, by_instance);
+        struct consul_id_entry *e = CONTAINER_OF(n, struct consul_id_entry, by_instance);
         if (e->instance == i)
             return e;
     }
     return NULL;
 }
 
-static void insert(struct http_ids *ids, struct entry *e)
+static void insert(struct http_ids *ids, struct consul_id_entry *e)
 {
-    struct entry *before = first_entry(ids, e->kind, e->text);
+    struct consul_id_entry *before = first_entry(ids, e->kind, e->text);
     list_init(&e->same);
     if (before != NULL) {
         map_remove(&ids->by_text, &before->by_text);
@@ -131,9 +131,9 @@ static void insert(struct http_ids *ids, struct entry *e)
 }
 
 /* No text is read: of those that are left, too, it may be gone. */
-static void drop(struct http_ids *ids, struct entry *e)
+static void drop(struct http_ids *ids, struct consul_id_entry *e)
 {
-    struct entry *next = next_entry(e);
+    struct consul_id_entry *next = next_entry(e);
     if (e->is_newest)
         map_remove(&ids->by_text, &e->by_text);
     if (e->is_newest && next != NULL) {
@@ -149,10 +149,10 @@ static void add(struct http_ids *ids, struct instance *i)
 {
     const struct description *d = i->desc;
     for (uint16_t k = 0; d != NULL && k < d->n_meta; k++) {
-        struct entry e = {.instance = i, .text = d->more->meta[k].value};
+        struct consul_id_entry e = {.instance = i, .text = d->more->meta[k].value};
         if (!kind_of(&d->more->meta[k], &e.kind, &e.check))
             continue;
-        struct entry *new = malloc(sizeof(*new));
+        struct consul_id_entry *new = malloc(sizeof(*new));
         if (new == NULL) {
             ids->is_partial = true;
             return;
@@ -166,7 +166,7 @@ static void clear(struct http_ids *ids)
 {
     for (struct map_node *n = map_each(&ids->by_instance, NULL), *next; n != NULL; n = next) {
         next = map_each(&ids->by_instance, n);
-        drop(ids, CONTAINER_OF(n, struct entry, by_instance));
+        drop(ids, CONTAINER_OF(n, struct consul_id_entry, by_instance));
     }
 }
 
@@ -208,7 +208,7 @@ void http_ids_change(struct http_ids *ids, const struct effect *x)
 {
     if (x->u.change.instance == NULL || (x->u.change.old_desc == x->u.change.new_desc && !x->u.change.gone))
         return;
-    for (struct entry *e; (e = entry_of(ids, x->u.change.instance)) != NULL;)
+    for (struct consul_id_entry *e; (e = entry_of(ids, x->u.change.instance)) != NULL;)
         drop(ids, e);
     if (!x->u.change.gone)
         add(ids, x->u.change.instance);
@@ -216,7 +216,7 @@ void http_ids_change(struct http_ids *ids, const struct effect *x)
 
 /* ── looking up ── */
 
-static struct entry *first(struct http_ids *ids, uint8_t kind, const char *text)
+static struct consul_id_entry *first(struct http_ids *ids, uint8_t kind, const char *text)
 {
     if (ids->is_partial) {
         clear(ids);
@@ -226,7 +226,7 @@ static struct entry *first(struct http_ids *ids, uint8_t kind, const char *text)
 }
 
 /* Metadata that did not come through here may name checks that there are not. */
-static bool is_there(const struct entry *e)
+static bool is_there(const struct consul_id_entry *e)
 {
     return e->kind != ENTRY_CHECK || e->check < http_n_checks(e->instance);
 }
@@ -237,11 +237,11 @@ static int distance(const struct instance *i)
     return http_meta(i->desc, META_NODE) != NULL ? 2 : i->owner != NULL;
 }
 
-static struct entry *find(struct http_ids *ids, uint8_t kind, const char *text)
+static struct consul_id_entry *find(struct http_ids *ids, uint8_t kind, const char *text)
 {
-    struct entry *best = NULL;
-    for (struct entry *e = first(ids, kind, text); e != NULL && (best == NULL || distance(best->instance) > 0);
-         e = next_entry(e))
+    struct consul_id_entry *best = NULL;
+    for (struct consul_id_entry *e = first(ids, kind, text);
+         e != NULL && (best == NULL || distance(best->instance) > 0); e = next_entry(e))
         if (is_there(e) && (best == NULL || distance(e->instance) < distance(best->instance)))
             best = e;
     return best;
@@ -249,7 +249,7 @@ static struct entry *find(struct http_ids *ids, uint8_t kind, const char *text)
 
 struct instance *http_ids_same(struct http_ids *ids, const char *node, const char *service_id)
 {
-    for (struct entry *e = first(ids, ENTRY_SERVICE, service_id); e != NULL; e = next_entry(e)) {
+    for (struct consul_id_entry *e = first(ids, ENTRY_SERVICE, service_id); e != NULL; e = next_entry(e)) {
         const char *its = http_meta(e->instance->desc, META_NODE);
         if (node != NULL ? its != NULL && strcmp(its, node) == 0 : distance(e->instance) == 0)
             return e->instance;
@@ -272,14 +272,14 @@ static struct instance *find_plain(const struct http_ids *ids, const char *text)
 
 struct instance *http_ids_service(struct http_ids *ids, const char *service_id)
 {
-    const struct entry *e = find(ids, ENTRY_SERVICE, service_id);
+    const struct consul_id_entry *e = find(ids, ENTRY_SERVICE, service_id);
     return e != NULL ? e->instance : find_plain(ids, service_id);
 }
 
 struct instance *http_ids_check(struct http_ids *ids, const char *check_id, uint16_t *check)
 {
     char id[HTTP_ID_MAX];
-    const struct entry *e = find(ids, ENTRY_CHECK, check_id);
+    const struct consul_id_entry *e = find(ids, ENTRY_CHECK, check_id);
     if (e != NULL) {
         *check = e->check;
         return e->instance;
@@ -303,7 +303,7 @@ struct instance *http_ids_check(struct http_ids *ids, const char *check_id, uint
 
 struct instance *http_ids_of_node(struct http_ids *ids, const char *node)
 {
-    struct entry *e = first(ids, ENTRY_NODE, node);
+    struct consul_id_entry *e = first(ids, ENTRY_NODE, node);
     return e != NULL ? e->instance : NULL;
 }
 

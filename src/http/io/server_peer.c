@@ -131,7 +131,7 @@ void peer_accepted(void *httpd, int fd, const struct sockaddr_storage *from, soc
 
 /* ── life ── */
 
-void peer_await(struct peer *p)
+void peer_await(struct http_connection *p)
 {
     struct httpd *h = p->httpd;
     wheel_arm(&h->deadlines, &p->deadline, h->server.time->now_ms + (p->is_hung_up ? HUNG_UP_MS : h->limits.idle_ms));
@@ -143,12 +143,12 @@ static void start(struct httpd *h, struct MHD_Connection *connection, void **pee
     struct sockaddr_storage from = {.ss_family = AF_UNIX};
     socklen_t len = sizeof(from);
     uint8_t address[16];
-    struct peer *p = calloc(1, sizeof(*p));
+    struct http_connection *p = calloc(1, sizeof(*p));
     if (p == NULL) {
         (void)shutdown(fd, SHUT_RDWR);
         return;
     }
-    *p = (struct peer){.httpd = h, .fd = fd};
+    *p = (struct http_connection){.httpd = h, .fd = fd};
     wheel_entry_init(&p->deadline);
     peer_await(p);
     if (getpeername(fd, (struct sockaddr *)&from, &len) == 0 && address_of(&from, address)) {
@@ -166,7 +166,7 @@ static void start(struct httpd *h, struct MHD_Connection *connection, void **pee
 void peer_notify(void *httpd, struct MHD_Connection *connection, void **peer, enum MHD_ConnectionNotificationCode what)
 {
     struct httpd *h = httpd;
-    struct peer *p = *peer;
+    struct http_connection *p = *peer;
     if (what == MHD_CONNECTION_NOTIFY_STARTED) {
         start(h, connection, peer);
     } else if (p != NULL) {
@@ -184,7 +184,7 @@ void peers_expire(struct httpd *h)
     uint64_t until_ms = h->server.time->now_ms + (h->is_finishing ? h->limits.idle_ms + HUNG_UP_MS : 0); /* all */
     struct wheel_entry *e;
     while ((e = wheel_pop(&h->deadlines, until_ms)) != NULL) {
-        struct peer *p = CONTAINER_OF(e, struct peer, deadline);
+        struct http_connection *p = CONTAINER_OF(e, struct http_connection, deadline);
         h->counts.slow += p->exchange != NULL && !p->is_hung_up; /* the others are only idle, or gone */
         (void)shutdown(p->fd, SHUT_RDWR);
         h->must_run = true;
@@ -199,7 +199,7 @@ static void on_hangup(struct ev_loop *loop, ev_io *io, int events)
     struct epoll_event gone[HANGUPS_PER_TURN];
     int n = epoll_wait(h->hangups, gone, HANGUPS_PER_TURN, 0);
     for (int i = 0; i < n; i++) {
-        struct peer *p = gone[i].data.ptr;
+        struct http_connection *p = gone[i].data.ptr;
         p->is_hung_up = true;
         if (p->exchange == NULL || !p->exchange->has_begun)
             peer_await(p);

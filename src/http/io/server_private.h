@@ -33,7 +33,7 @@ struct httpd_source {
 };
 
 /* A connection, from the library's first word of it to its last. */
-struct peer {
+struct http_connection {
     struct httpd *httpd;
     int fd;
     struct wheel_entry deadline;    /* armed while a request is awaited */
@@ -47,7 +47,7 @@ struct peer {
 /* A request and its reply. */
 struct exchange {
     struct httpd *httpd;
-    struct peer *peer;
+    struct http_connection *peer;
     struct MHD_Connection *connection;
     struct http_request request;
     struct http_call call;
@@ -99,12 +99,12 @@ void peers_fini(struct httpd *h);
 void peer_accepted(void *httpd, int fd, const struct sockaddr_storage *from, socklen_t len, int daemon);
 void peer_refused(void *httpd, int fd, int daemon);
 void peer_notify(void *httpd, struct MHD_Connection *connection, void **peer, enum MHD_ConnectionNotificationCode what);
-void peer_await(struct peer *p);    /* its next whole request, for so long */
-void peers_expire(struct httpd *h); /* those whose deadline is over */
+void peer_await(struct http_connection *p); /* its next whole request, for so long */
+void peers_expire(struct httpd *h);         /* those whose deadline is over */
 
 /* server_tls.c */
-bool peer_is_private(struct MHD_Connection *connection);               /* does it come through TLS? */
-bool peer_is_known(struct peer *p, struct MHD_Connection *connection); /* may it ask at all? */
+bool peer_is_private(struct MHD_Connection *connection);                          /* does it come through TLS? */
+bool peer_is_known(struct http_connection *p, struct MHD_Connection *connection); /* may it ask at all? */
 
 /* server_exchange.c: callbacks of the library, and what wakes an exchange */
 void *exchange_new(void *httpd, const char *target, struct MHD_Connection *connection);

@@ -17,7 +17,7 @@ bool peer_is_private(struct MHD_Connection *connection)
     return session_of(connection) != NULL;
 }
 
-bool peer_is_known(struct peer *p, struct MHD_Connection *connection)
+bool peer_is_known(struct http_connection *p, struct MHD_Connection *connection)
 {
     unsigned status = 0;
     if (!p->httpd->wants_certificate || p->is_known)

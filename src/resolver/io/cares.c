@@ -47,7 +47,7 @@ struct watched { /* a socket of c-ares */
     ev_io io;
 };
 
-struct question { /* for the addresses of one family */
+struct address_query { /* for the addresses of one family */
     struct lookup *lookup;
     int status;
     struct ares_addrinfo *found;
@@ -58,7 +58,7 @@ struct lookup {
     struct resolver *owner;
     struct host *host;
     unsigned n_open; /* questions on their way */
-    struct question v4, v6;
+    struct address_query v4, v6;
     struct host_addresses in_file; /* if it has any, nobody was asked */
 };
 
@@ -66,7 +66,7 @@ struct lookup {
 
 static void on_answer(void *arg, int status, int timeouts, struct ares_addrinfo *found)
 {
-    struct question *q = arg;
+    struct address_query *q = arg;
     struct lookup *l = q->lookup;
     q->status = status;
     q->found = found;
@@ -202,7 +202,7 @@ static uint32_t lower(uint32_t ttl_s, int other_s)
 }
 
 /* Returns whether nobody could tell. */
-static bool read_question(const struct question *q, struct host_answer *out)
+static bool read_question(const struct address_query *q, struct host_answer *out)
 {
     if (q->status != ARES_SUCCESS)
         return q->status != ARES_ENOTFOUND && q->status != ARES_ENODATA;

@@ -48,8 +48,8 @@ struct queue {
     size_t n;
 };
 
-struct store {
-    const struct store_vtable *vtable;
+struct sqlite_store {
+    struct store base; /* must be first */
     void (*wake)(void *);
     void *wake_arg;
     char *path;
@@ -123,7 +123,7 @@ static void queue_free(struct queue *q)
 /* ── the store thread ── */
 
 /* Told once when it begins and once when it ends; the status says it meanwhile. */
-static void tell(struct store *s, int rc, const struct err *e)
+static void tell(struct sqlite_store *s, int rc, const struct err *e)
 {
     pthread_mutex_lock(&s->lock);
     bool was_failing = s->status.failing[0] != '\0';
@@ -136,7 +136,7 @@ static void tell(struct store *s, int rc, const struct err *e)
         log_event(LOG_LEVEL_WARN, "store_recovered", "path", s->path, NULL);
 }
 
-static void take_group(struct store *s, struct queue *group)
+static void take_group(struct sqlite_store *s, struct queue *group)
 {
     queue_init(group);
     if (s->pending.n <= GROUP_MAX) {
@@ -147,7 +147,7 @@ static void take_group(struct store *s, struct queue *group)
         queue_push(group, queue_pop(&s->pending));
 }
 
-static void commit_group(struct store *s, struct queue *group)
+static void commit_group(struct sqlite_store *s, struct queue *group)
 {
     struct err e;
     pthread_mutex_lock(&s->file_lock);
@@ -177,7 +177,7 @@ static void commit_group(struct store *s, struct queue *group)
     s->wake(s->wake_arg);
 }
 
-static void mark(struct store *s)
+static void mark(struct sqlite_store *s)
 {
     struct err e;
     pthread_mutex_lock(&s->file_lock);
@@ -195,7 +195,7 @@ static struct timespec mark_time(void)
 }
 
 /* Until there is a group, the end has come, or a mark is due. */
-static bool wait_for_work(struct store *s, const struct timespec *until, struct queue *group)
+static bool wait_for_work(struct sqlite_store *s, const struct timespec *until, struct queue *group)
 {
     int rc = 0;
     pthread_mutex_lock(&s->lock);
@@ -221,7 +221,7 @@ static bool is_past(const struct timespec *t)
 
 static void *run(void *arg)
 {
-    struct store *s = arg;
+    struct sqlite_store *s = arg;
     struct queue group;
     struct timespec next = mark_time();
     pthread_setname_np(pthread_self(), "store");
@@ -238,7 +238,7 @@ static void *run(void *arg)
 }
 
 /* Signals are the control thread's. */
-static int start_thread(struct store *s, struct err *e)
+static int start_thread(struct sqlite_store *s, struct err *e)
 {
     sigset_t all, before;
     sigfillset(&all);
@@ -252,7 +252,7 @@ static int start_thread(struct store *s, struct err *e)
 
 /* ── open and close ── */
 
-static void init_locks(struct store *s)
+static void init_locks(struct sqlite_store *s)
 {
     pthread_condattr_t attributes;
     pthread_condattr_init(&attributes);
@@ -263,8 +263,9 @@ static void init_locks(struct store *s)
     pthread_mutex_init(&s->file_lock, NULL);
 }
 
-static void sqlite_close(struct store *s)
+static void sqlite_close(struct store *store)
 {
+    struct sqlite_store *s = (struct sqlite_store *)store;
     if (s == NULL)
         return;
     if (s->is_running) {
@@ -289,10 +290,10 @@ static void sqlite_close(struct store *s)
 
 static int sqlite_open(const char *path, void (*wake)(void *), void *wake_arg, struct store **out, struct err *e)
 {
-    struct store *s = calloc(1, sizeof(*s));
+    struct sqlite_store *s = calloc(1, sizeof(*s));
     if (s == NULL)
         return err_set(e, ERR_NOMEM, "out of memory");
-    s->vtable = &store_sqlite;
+    s->base.vtable = &store_sqlite;
     s->wake = wake;
     s->wake_arg = wake_arg;
     queue_init(&s->gathered);
@@ -311,21 +312,23 @@ static int sqlite_open(const char *path, void (*wake)(void *), void *wake_arg, s
         rc = start_thread(s, e);
     }
     if (rc != 0) {
-        sqlite_close(s);
+        sqlite_close(&s->base);
         return rc;
     }
-    *out = s;
+    *out = &s->base;
     return 0;
 }
 
-static uint64_t sqlite_revision(const struct store *s)
+static uint64_t sqlite_revision(const struct store *store)
 {
+    const struct sqlite_store *s = (const struct sqlite_store *)store;
     return sqlite_file_revision(s->file);
 }
 
-static int sqlite_load(struct store *s, int (*each)(const struct store_record *rec, void *arg), void *arg,
+static int sqlite_load(struct store *store, int (*each)(const struct store_record *rec, void *arg), void *arg,
                        struct err *e)
 {
+    struct sqlite_store *s = (struct sqlite_store *)store;
     pthread_mutex_lock(&s->file_lock);
     int rc = sqlite_file_load(s->file, each, arg, e);
     pthread_mutex_unlock(&s->file_lock);
@@ -366,7 +369,7 @@ static struct sqlite_write *make_write(const struct store_op *op, const char *ad
     return w;
 }
 
-static struct sqlite_write *make_put(struct store *s, const struct store_op *op)
+static struct sqlite_write *make_put(struct sqlite_store *s, const struct store_op *op)
 {
     char address[ADDRESS_TEXT_MAX];
     const struct description *d = op->desc;
@@ -383,8 +386,9 @@ static struct sqlite_write *make_put(struct store *s, const struct store_op *op)
     return w;
 }
 
-static int sqlite_submit(struct store *s, const struct store_op *op)
+static int sqlite_submit(struct store *store, const struct store_op *op)
 {
+    struct sqlite_store *s = (struct sqlite_store *)store;
     if (s->n_waiting >= PENDING_MAX)
         return ERR_UNAVAILABLE;
     struct sqlite_write *w = op->kind == STORE_PUT ? make_put(s, op) : make_write(op, "", "");
@@ -396,7 +400,7 @@ static int sqlite_submit(struct store *s, const struct store_op *op)
 }
 
 /* The wishes at the disk, and behind them. What is at the disk is still read there, and freed when it comes back. */
-static size_t abandon(struct store *s, struct store_news *out, size_t cap)
+static size_t abandon(struct sqlite_store *s, struct store_news *out, size_t cap)
 {
     size_t n = 0;
     struct queue others;
@@ -421,7 +425,7 @@ static size_t abandon(struct store *s, struct store_news *out, size_t cap)
 }
 
 /* Under the lock. Told once, as other failures. */
-static bool hangs(struct store *s)
+static bool hangs(struct sqlite_store *s)
 {
     bool is_so = s->busy_ms != 0 && clock_mono_ms() - s->busy_ms >= HANG_MS;
     if (is_so && s->status.failing[0] == '\0') {
@@ -432,8 +436,9 @@ static bool hangs(struct store *s)
     return is_so;
 }
 
-static size_t sqlite_poll(struct store *s, struct store_news *out, size_t cap)
+static size_t sqlite_poll(struct store *store, struct store_news *out, size_t cap)
 {
+    struct sqlite_store *s = (struct sqlite_store *)store;
     size_t n = 0;
     if (s->n_waiting == 0 && !s->has_values)
         return 0;
@@ -458,8 +463,9 @@ static size_t sqlite_poll(struct store *s, struct store_news *out, size_t cap)
 
 /* ── what is kept beside the registry ── */
 
-static int sqlite_keep(struct store *s, const char *key, const void *value, size_t len)
+static int sqlite_keep(struct store *store, const char *key, const void *value, size_t len)
 {
+    struct sqlite_store *s = (struct sqlite_store *)store;
     pthread_mutex_lock(&s->lock);
     int rc = kept_set(&s->values, key, value, len);
     pthread_mutex_unlock(&s->lock);
@@ -467,8 +473,9 @@ static int sqlite_keep(struct store *s, const char *key, const void *value, size
     return rc;
 }
 
-static int sqlite_kept(struct store *s, kept_visit *each, void *arg, struct err *e)
+static int sqlite_kept(struct store *store, kept_visit *each, void *arg, struct err *e)
 {
+    struct sqlite_store *s = (struct sqlite_store *)store;
     pthread_mutex_lock(&s->file_lock);
     int rc = sqlite_file_kept(s->file, each, arg, e);
     pthread_mutex_lock(&s->lock);
@@ -479,8 +486,9 @@ static int sqlite_kept(struct store *s, kept_visit *each, void *arg, struct err 
     return rc;
 }
 
-static void sqlite_status(struct store *s, struct store_status *out)
+static void sqlite_status(struct store *store, struct store_status *out)
 {
+    struct sqlite_store *s = (struct sqlite_store *)store;
     pthread_mutex_lock(&s->lock);
     *out = s->status;
     pthread_mutex_unlock(&s->lock);
