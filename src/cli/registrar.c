@@ -15,11 +15,10 @@
 #include "base/duration.h"
 #include "cli/screen.h"
 
-#define FILE_MAX  (UINT64_C(256) << 20)
-#define WORDS_MAX 1024 /* of one REGISTER: the server takes no more */
-#define PORTS_MAX (WORDS_MAX / 3)
-#define SAID_MAX  20 /* refusals that are said one by one */
-#define NUMBER    24
+#define FILE_MAX   (UINT64_C(256) << 20)
+#define WORDS_MAX  1024 /* of one REGISTER: the server takes no more */
+#define HEAD_WORDS 8    /* REGISTER service address port ID id TTL duration */
+#define SAID_MAX   20   /* refusals that are said one by one */
 
 /* ── the file ── */
 
@@ -80,9 +79,10 @@ static int check_words(const struct registrar *r)
     for (size_t i = 0; i < r->file.n; i++) {
         const struct service_file_item *item = &r->file.items[i];
         const struct description *d = item->desc;
-        if (14 + 2U * d->n_tags + 3U * d->n_meta + 3U * d->n_ports + 2U * d->n_checks +
-                3U * description_regions(d)->n_addresses >
-            WORDS_MAX)
+        size_t n = HEAD_WORDS;
+        ATTRIBUTE_FOREACH (id)
+            n += (attribute_table[id].type == ATTR_MAP ? 3 : 2) * attribute_count(d, id);
+        if (n > WORDS_MAX)
             return cli_fail(CLI_REFUSED, "%s:%u: %s %s: its tags, metadata, ports and checks have more than %d words",
                             r->label, item->line, item->service, d->id, WORDS_MAX);
     }
@@ -106,8 +106,8 @@ void registrar_fini(struct registrar *r)
 struct words {
     const char *items[WORDS_MAX];
     size_t n;
-    char numbers[3 + PORTS_MAX][NUMBER]; /* port, weight, priority, and those of the named ports */
-    char ttl[DURATION_TEXT_MAX], address[ADDRESS_TEXT_MAX], region_addresses[REGION_ADDRESSES_MAX][ADDRESS_TEXT_MAX];
+    struct attribute_item values[WORDS_MAX / 2];
+    char port[sizeof("65535")], ttl[DURATION_TEXT_MAX], address[ADDRESS_TEXT_MAX];
 };
 
 static void put(struct words *w, const char *a, const char *b)
@@ -116,33 +116,18 @@ static void put(struct words *w, const char *a, const char *b)
     w->items[w->n++] = b;
 }
 
-static const char *number(char out[NUMBER], unsigned n, const char *suffix)
+static void put_attributes(struct words *w, const struct description *d)
 {
-    snprintf(out, NUMBER, "%u%s", n, suffix);
-    return out;
-}
-
-static void put_more(struct words *w, const struct description *d)
-{
-    for (size_t i = 0; i < d->n_tags; i++)
-        put(w, "TAG", d->more->tags[i]);
-    for (size_t i = 0; i < d->n_meta; i++) {
-        put(w, "META", d->more->meta[i].key);
-        w->items[w->n++] = d->more->meta[i].value;
-    }
-    for (size_t i = 0; i < d->n_ports; i++) {
-        const struct named_port *p = &d->more->ports[i];
-        put(w, "PORT", p->name);
-        w->items[w->n++] = number(w->numbers[3 + i], p->number, p->is_udp ? "/udp" : "");
-    }
-    for (size_t i = 0; i < d->n_checks; i++)
-        put(w, "CHECK", d->more->checks[i].text);
-    const struct description_regions *r = description_regions(d);
-    if (r->name != NULL)
-        put(w, "REGION", r->name);
-    for (size_t i = 0; i < r->n_addresses; i++) {
-        put(w, "ADDR", r->addresses[i].region);
-        w->items[w->n++] = region_address_text(&r->addresses[i], w->region_addresses[i]);
+    struct attribute_item *item = w->values;
+    ATTRIBUTE_FOREACH (id) {
+        for (size_t i = 0; i < attribute_count(d, id); i++, item++) {
+            attribute_get(d, id, i, item);
+            w->items[w->n++] = attribute_table[id].keyword;
+            if (item->key != NULL)
+                w->items[w->n++] = item->key;
+            if (attribute_table[id].type != ATTR_FLAG)
+                w->items[w->n++] = item->value;
+        }
     }
 }
 
@@ -150,13 +135,12 @@ static void put_item(struct words *w, const struct registrar *r, const struct se
 {
     const struct description *d = item->desc;
     w->n = 0;
+    snprintf(w->port, sizeof(w->port), "%u", d->port);
     put(w, "REGISTER", item->service);
-    put(w, description_address(d, w->address), number(w->numbers[0], d->port, ""));
+    put(w, description_address(d, w->address), w->port);
     put(w, "ID", d->id);
     put(w, "TTL", r->ttl != NULL ? r->ttl : duration_format(d->lease_ms, w->ttl));
-    put(w, "WEIGHT", number(w->numbers[1], d->weight, ""));
-    put(w, "PRIORITY", number(w->numbers[2], d->priority, ""));
-    put_more(w, d);
+    put_attributes(w, d);
 }
 
 /* ── all of them ── */

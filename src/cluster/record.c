@@ -102,7 +102,7 @@ void record_write(const struct store_op *op, const char *owner, uint64_t wall_ms
     h.priority = number_unless(d->priority, 0, priority);
     h.lease_ms = d->lease_ms;
     fields_format(rows, N_ROWS, &h, out);
-    if (d->n_tags + d->n_meta + d->n_ports + d->n_checks > 0 || d->has_regions) {
+    if (d->n_tags + d->n_meta + d->n_ports + d->n_checks > 0 || d->has_extra) {
         buf_putc(out, '\n');
         description_text_write(d, out);
     }

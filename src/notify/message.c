@@ -19,7 +19,8 @@ static void write_description(struct json *j, const struct description *d)
     char address[ADDRESS_TEXT_MAX];
     json_text(j, "address", description_address(d, address));
     json_uint(j, "port", d->port);
-    description_json(j, d);
+    attribute_json(j, d, ATTRIBUTE_TAG);
+    attribute_json(j, d, ATTRIBUTE_META);
 }
 
 static void write_notice(struct json *j, const struct notice *n)

@@ -19,15 +19,16 @@
 #define WORD_SHOWN 40 /* bytes of a wrong word that an error repeats */
 #define ANY_NUMBER 0
 
+#define USAGE_ONE(keyword, name, usage, ...)  " [" usage "]"
+#define USAGE_MANY(keyword, name, usage, ...) " [" usage "]..."
+
 /* RENEW first: it is what a busy server hears, and the table is searched from the top. */
 static const struct command table[] = {
     {"RENEW", 3, 3, 0, "<service> <id>", "renews a lease; answers its seconds, -NOLEASE if there is none",
      command_renew},
     {"PASS", 5, 7, COMMAND_OPEN | COMMAND_QUIET, "<number> RENEW|REPORT ...",
      "a request that another node has passed on", command_pass},
-    {"REGISTER", 4, ANY_NUMBER, 0,
-     "<service> <address> <port> [ID id] [TTL duration] [WEIGHT n] [PRIORITY n] [TAG t]... [META k v]... "
-     "[PORT name number[/udp]]... [CHECK spec]... [REGION name] [ADDR region address]... [SESSION]",
+    {"REGISTER", 4, ANY_NUMBER, 0, "<service> <address> <port>" REGISTER_OPTIONS(USAGE_ONE, USAGE_MANY),
      "registers an instance, or replaces it; answers its id, lease seconds and revision", command_register},
     {"DEREGISTER", 3, 5, 0, "<service> <id> [HOLD duration]",
      "removes an instance; HOLD keeps the id from registering again meanwhile", command_deregister},

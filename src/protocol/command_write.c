@@ -18,65 +18,7 @@ struct register_words {
     struct meta meta[RESP_ARGS_MAX / 2];
     struct port_input ports[RESP_ARGS_MAX / 2];
     struct region_input region_addresses[RESP_ARGS_MAX / 2];
-    const char *ttl;
-    bool has_session;
 };
-
-typedef void register_take(struct register_words *w, const struct resp_arg *values);
-
-static void take_tag(struct register_words *w, const struct resp_arg *v)
-{
-    w->tags[w->in.n_tags++] = v[0].text;
-}
-
-static void take_meta(struct register_words *w, const struct resp_arg *v)
-{
-    w->meta[w->in.n_meta++] = (struct meta){.key = v[0].text, .value = v[1].text};
-}
-
-static void take_port(struct register_words *w, const struct resp_arg *v)
-{
-    w->ports[w->in.n_ports++] = (struct port_input){.name = v[0].text, .number = v[1].text};
-}
-
-static void take_check(struct register_words *w, const struct resp_arg *v)
-{
-    w->checks[w->in.n_checks++] = v[0].text;
-}
-
-static void take_addr(struct register_words *w, const struct resp_arg *v)
-{
-    w->region_addresses[w->in.n_region_addresses++] = (struct region_input){.region = v[0].text, .address = v[1].text};
-}
-
-static void take_session(struct register_words *w, const struct resp_arg *v)
-{
-    w->has_session = true;
-}
-
-#define TEXT(member) offsetof(struct register_words, member), NULL
-
-static const struct register_option {
-    const char *name;
-    unsigned n_values;
-    bool is_repeatable;
-    const char *usage;
-    size_t text; /* where its value goes, as it is; else */
-    register_take *take;
-} register_options[] = {
-    {"ID", 1, false, "ID id", TEXT(in.id)},
-    {"TTL", 1, false, "TTL duration", TEXT(ttl)},
-    {"WEIGHT", 1, false, "WEIGHT n", TEXT(in.weight)},
-    {"PRIORITY", 1, false, "PRIORITY n", TEXT(in.priority)},
-    {"TAG", 1, true, "TAG t", 0, take_tag},
-    {"META", 2, true, "META k v", 0, take_meta},
-    {"PORT", 2, true, "PORT name number[/udp]", 0, take_port},
-    {"CHECK", 1, true, "CHECK spec", 0, take_check},
-    {"REGION", 1, false, "REGION name", TEXT(in.region)},
-    {"ADDR", 2, true, "ADDR region address", 0, take_addr},
-    {"SESSION", 0, false, "SESSION", 0, take_session},
-};
-#define N_REGISTER_OPTIONS (sizeof(register_options) / sizeof(register_options[0]))
 
 static enum command_outcome register_unknown(struct command_call *call, size_t at)
 {
@@ -87,8 +29,9 @@ static enum command_outcome register_unknown(struct command_call *call, size_t a
     nearest_init(&near, call->argv[at].text);
     for (size_t i = 0; i < N_REGISTER_OPTIONS; i++) {
         const char *between = i == 0 ? "" : i + 1 < N_REGISTER_OPTIONS ? ", " : " or ";
-        len += (size_t)snprintf(names + len, sizeof(names) - len, "%s%s", between, register_options[i].name);
-        nearest_offer(&near, register_options[i].name);
+        if (len < sizeof(names))
+            len += (size_t)snprintf(names + len, sizeof(names) - len, "%s%s", between, attribute_table[i].keyword);
+        nearest_offer(&near, attribute_table[i].keyword);
     }
     if (nearest_best(&near) != NULL)
         return command_fail(call, ERR_BADARG, "argument %zu: REGISTER has no \"%.*s\"; did you mean %s?", at, SHOWN,
@@ -99,31 +42,28 @@ static enum command_outcome register_unknown(struct command_call *call, size_t a
 /* The options from argv[4] on. Returns false after it has replied. */
 static bool register_parse(struct command_call *call, struct register_words *w)
 {
-    unsigned seen = 0;
+    const struct attribute_lists lists = {w->tags, w->checks, w->meta, w->ports, w->region_addresses};
 
     for (size_t i = 4, next; i < call->argc; i = next) {
-        size_t o = 0;
-        while (o < N_REGISTER_OPTIONS && !command_is(&call->argv[i], register_options[o].name))
+        enum attribute_id o = 0;
+        while (o < N_REGISTER_OPTIONS && !command_is(&call->argv[i], attribute_table[o].keyword))
             o++;
         if (o == N_REGISTER_OPTIONS) {
             (void)register_unknown(call, i);
             return false;
         }
-        const struct register_option *opt = &register_options[o];
-        next = i + 1 + opt->n_values;
+        const struct attribute *opt = &attribute_table[o];
+        next = i + 1 + (opt->type == ATTR_FLAG ? 0 : opt->type == ATTR_MAP ? 2 : 1);
         if (next > call->argc) {
-            (void)command_fail(call, ERR_BADARG, "argument %zu: %s lacks its value: %s", i, opt->name, opt->usage);
+            (void)command_fail(call, ERR_BADARG, "argument %zu: %s lacks its value: %s", i, opt->keyword, opt->usage);
             return false;
         }
-        if (!opt->is_repeatable && (seen & (1U << o)) != 0) {
-            (void)command_fail(call, ERR_BADARG, "argument %zu: %s is given twice", i, opt->name);
+        if (attribute_input(&w->in, o) != NULL) {
+            (void)command_fail(call, ERR_BADARG, "argument %zu: %s is given twice", i, opt->keyword);
             return false;
         }
-        seen |= 1U << o;
-        if (opt->take != NULL)
-            opt->take(w, &call->argv[i + 1]);
-        else
-            *(const char **)(void *)((char *)w + opt->text) = call->argv[i + 1].text;
+        attribute_add(&w->in, &lists, o, opt->type == ATTR_MAP ? call->argv[i + 1].text : NULL,
+                      opt->type == ATTR_FLAG ? ATTRIBUTE_FLAG_SET : call->argv[next - 1].text);
     }
     return true;
 }
@@ -134,9 +74,9 @@ static bool register_lease(struct command_call *call, struct register_words *w)
     char low[DURATION_TEXT_MAX], high[DURATION_TEXT_MAX];
     uint64_t ms = o->lease_default_ms;
 
-    if (w->ttl != NULL && duration_parse(w->ttl, &ms) != 0) {
+    if (w->in.ttl != NULL && duration_parse(w->in.ttl, &ms) != 0) {
         (void)command_fail(call, ERR_BADARG, "TTL \"%.*s\" must be a duration such as 500ms, 30s, 5m or 1h", SHOWN,
-                           w->ttl);
+                           w->in.ttl);
         return false;
     }
     if (ms == 0 && !o->allow_permanent) {
@@ -144,7 +84,7 @@ static bool register_lease(struct command_call *call, struct register_words *w)
         return false;
     }
     if (ms != 0 && (ms < o->lease_min_ms || ms > o->lease_max_ms)) {
-        (void)command_fail(call, ERR_BADARG, "TTL \"%.*s\" must be %s to %s", SHOWN, w->ttl == NULL ? "" : w->ttl,
+        (void)command_fail(call, ERR_BADARG, "TTL \"%.*s\" must be %s to %s", SHOWN, w->in.ttl == NULL ? "" : w->in.ttl,
                            duration_format(o->lease_min_ms, low), duration_format(o->lease_max_ms, high));
         return false;
     }
@@ -159,13 +99,6 @@ enum command_outcome command_register(struct command_call *call)
     struct err e;
 
     w.in = (struct description_input){.address = call->argv[2].text, .port = call->argv[3].text};
-    w.in.tags = w.tags;
-    w.in.meta = w.meta;
-    w.in.ports = w.ports;
-    w.in.checks = w.checks;
-    w.in.region_addresses = w.region_addresses;
-    w.ttl = NULL;
-    w.has_session = false;
     if (!register_parse(call, &w) || !register_lease(call, &w))
         return COMMAND_REPLIED;
     if (publish_describe(call->server->publisher, call->argv[1].text, &w.in, &call->server->options->limits, &desc,
@@ -173,8 +106,8 @@ enum command_outcome command_register(struct command_call *call)
         return command_fail_err(call, &e);
     call->event = (struct event){.type = EVENT_REGISTER, .service = call->argv[1].text, .id = desc->id};
     call->event.u.reg.desc = desc;
-    call->event.u.reg.session = w.has_session ? call->client->id : 0;
-    call->client->has_session |= w.has_session;
+    call->event.u.reg.session = w.in.session != NULL ? call->client->id : 0;
+    call->client->has_session |= w.in.session != NULL;
     return COMMAND_EVENT;
 }
 

@@ -75,17 +75,8 @@ static void write_checks(struct resp_writer *w, const struct instance *i, uint64
     }
 }
 
-static void write_description(struct resp_writer *w, const struct description *d)
+static void write_ports(struct resp_writer *w, const struct description *d)
 {
-    resp_text(w, "tags");
-    resp_array(w, d->n_tags);
-    for (size_t i = 0; i < d->n_tags; i++)
-        resp_text(w, d->more->tags[i]);
-    resp_text(w, "meta");
-    resp_map(w, d->n_meta);
-    for (size_t i = 0; i < d->n_meta; i++)
-        resp_field_text(w, d->more->meta[i].key, d->more->meta[i].value);
-    resp_text(w, "ports");
     resp_array(w, d->n_ports);
     for (size_t i = 0; i < d->n_ports; i++) {
         resp_array(w, 3);
@@ -95,21 +86,37 @@ static void write_description(struct resp_writer *w, const struct description *d
     }
 }
 
-/* Only of an instance that has them. `in`: where it is taken to be. */
-static void write_regions(struct resp_writer *w, const struct description *d, const char *in)
+static void write_items(struct resp_writer *w, const struct description *d, enum attribute_id id)
 {
-    const struct description_regions *r = description_regions(d);
-    char address[ADDRESS_TEXT_MAX];
-    if (r->name != NULL)
-        resp_field_text(w, "region", r->name);
-    if (in != NULL)
-        resp_field_text(w, "in_region", in);
-    if (r->n_addresses == 0)
-        return;
-    resp_text(w, "region_addresses");
-    resp_map(w, r->n_addresses);
-    for (size_t i = 0; i < r->n_addresses; i++)
-        resp_field_text(w, r->addresses[i].region, region_address_text(&r->addresses[i], address));
+    size_t n = attribute_count(d, id);
+    if (attribute_table[id].type == ATTR_MAP)
+        resp_map(w, n);
+    else if (attribute_table[id].type == ATTR_LIST)
+        resp_array(w, n);
+    for (size_t i = 0; i < n; i++) {
+        struct attribute_item item;
+        attribute_get(d, id, i, &item);
+        if (item.key != NULL)
+            resp_text(w, item.key);
+        resp_text(w, item.value);
+    }
+}
+
+/* Checks are listed separately, with their state. */
+static bool is_listed(const struct description *d, enum attribute_id id)
+{
+    return id != ATTRIBUTE_CHECK && (attribute_table[id].is_listed_empty || attribute_count(d, id) > 0);
+}
+
+static void write_attribute(struct resp_writer *w, const struct description *d, enum attribute_id id)
+{
+    resp_text(w, attribute_table[id].name);
+    if (id == ATTRIBUTE_PORT)
+        write_ports(w, d);
+    else if (attribute_table[id].type == ATTR_NUMBER || attribute_table[id].type == ATTR_FLAG)
+        resp_int(w, attribute_number(d, id));
+    else
+        write_items(w, d, id);
 }
 
 /* How long its lease lasts still, or who knows that. A node of a cluster lets it go a little later than it promised. */
@@ -141,7 +148,7 @@ static void write_host(struct resp_writer *w, const struct command_server *s, co
     resp_field_text(w, "unresolved", why != NULL ? why : "");
 }
 
-#define INSTANCE_FIELDS 17 /* beside `file` of one that a file defines, two of one with a host name, and its regions */
+#define INSTANCE_FIELDS 12 /* not counting the attributes and the optional fields */
 
 static void write_instance(struct resp_writer *w, const struct command_server *s, const struct instance *i)
 {
@@ -149,19 +156,23 @@ static void write_instance(struct resp_writer *w, const struct command_server *s
     const char *file = registry_file(s->registry, i), *region = publish_region_of(s->publisher, i);
     uint64_t now_ms = s->time->now_ms;
     char address[ADDRESS_TEXT_MAX];
+    size_t n_fields = INSTANCE_FIELDS + (file != NULL) + (d->has_host ? 2 : 0) + (region != NULL);
 
-    resp_map(w, INSTANCE_FIELDS + (file != NULL) + (d->has_host ? 2 : 0) + (description_regions(d)->name != NULL) +
-                    (region != NULL) + (description_regions(d)->n_addresses > 0));
+    ATTRIBUTE_FOREACH (id)
+        n_fields += is_listed(d, id);
+    resp_map(w, n_fields);
     resp_field_text(w, "id", d->id);
     resp_field_text(w, "address", description_address(d, address));
     resp_field_int(w, "port", d->port);
     resp_field_text(w, "state", instance_state_name(i->state));
     resp_field_int(w, "served", instance_is_served(i));
     resp_field_int(w, "state_left", until_s(now_ms, instance_state_end_ms(i)));
-    resp_field_int(w, "weight", d->weight);
-    resp_field_int(w, "priority", d->priority);
-    write_description(w, d);
-    write_regions(w, d, region);
+    ATTRIBUTE_FOREACH (id) {
+        if (is_listed(d, id))
+            write_attribute(w, d, id);
+        if (id == ATTRIBUTE_REGION && region != NULL)
+            resp_field_text(w, "in_region", region);
+    }
     resp_field_int(w, "lease", (d->lease_ms + MS_PER_S - 1) / MS_PER_S);
     resp_field_int(w, "lease_ms", d->lease_ms);
     write_lease_end(w, i, now_ms);

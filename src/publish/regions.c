@@ -22,7 +22,7 @@
 /* What it says, or where its address is. */
 uint8_t pub_region_of(const struct regions *r, const struct description *d)
 {
-    const char *name = description_regions(d)->name;
+    const char *name = attribute_text(d, ATTRIBUTE_REGION);
     if (name != NULL)
         return regions_named(r, name);
     uint8_t region = d->has_v4 ? regions_at(r, d->v4, sizeof(d->v4)) : 0;
@@ -32,12 +32,12 @@ uint8_t pub_region_of(const struct regions *r, const struct description *d)
 /* NULL: that is known, or there is no region that it could be in. */
 static const char *assumed_region(const struct publisher *p, const char *service, const struct description *d)
 {
-    if (p->regions == NULL || p->regions->own == 0 || description_regions(d)->name != NULL ||
+    if (p->regions == NULL || p->regions->own == 0 || attribute_text(d, ATTRIBUTE_REGION) != NULL ||
         pub_region_of(p->regions, d) != 0)
         return NULL;
     const struct service *s = registry_service(p->registry, service);
     const struct instance *i = s != NULL ? registry_instance(s, d->id) : NULL;
-    const char *before = i != NULL ? description_regions(i->desc)->name : NULL;
+    const char *before = i != NULL ? attribute_text(i->desc, ATTRIBUTE_REGION) : NULL;
     return before != NULL ? before : p->regions->list[p->regions->own - 1].name;
 }
 
@@ -71,7 +71,7 @@ void pub_regions_find(const struct publisher *p, const struct pub_name *n, struc
     m->homes = m->reached = 0;
     for (size_t i = 0; p->regions != NULL && i < m->n; i++) {
         const struct description *d = m->items[i].instance->desc;
-        const struct description_regions *r = description_regions(d);
+        const struct description_extra *r = description_extra(d);
         uint8_t region = n->owner == NULL ? pub_region_of(p->regions, d) : 0;
         m->items[i].region = region;
         m->is_regional |= region != 0 || r->n_addresses > 0;
@@ -84,7 +84,7 @@ void pub_regions_find(const struct publisher *p, const struct pub_name *n, struc
 const struct region_address *pub_region_address(const struct publisher *p, const struct description *d, uint8_t client)
 {
     const char *name = client != 0 ? p->regions->list[client - 1].name : NULL;
-    const struct description_regions *r = description_regions(d);
+    const struct description_extra *r = description_extra(d);
     for (size_t i = 0; name != NULL && i < r->n_addresses; i++)
         if (strcmp(r->addresses[i].region, name) == 0)
             return &r->addresses[i];

@@ -2,6 +2,8 @@ noinst_LIBRARIES += libregistry.a
 libregistry_a_SOURCES = \
 	src/registry/address.c \
 	src/registry/address.h \
+	src/registry/attribute.c \
+	src/registry/attribute.h \
 	src/registry/changelog.c \
 	src/registry/changelog.h \
 	src/registry/check.c \
@@ -12,7 +14,6 @@ libregistry_a_SOURCES = \
 	src/registry/cursor.c \
 	src/registry/description.c \
 	src/registry/description.h \
-	src/registry/description_same.c \
 	src/registry/description_text.c \
 	src/registry/description_text.h \
 	src/registry/effects.c \

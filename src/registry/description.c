@@ -12,6 +12,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <strings.h>
 
 #include "base/hash.h"
 #include "base/must.h"
@@ -19,6 +20,8 @@
 /* What every instance has. It is read first, because the id decides the size of the block. */
 struct head {
     struct address address;
+    uint32_t present;   /* as in struct description_extra */
+    size_t value_bytes; /* the size of these values */
     union {
         struct description d;
         char room[sizeof(struct description) + INSTANCE_ID_MAX + 1]; /* for the id */
@@ -34,31 +37,29 @@ struct fill {
     struct named_port *ports;
     struct check_spec *checks;
     struct region_address *region_addresses;
-    struct description_regions *regions; /* NULL: `in` has none */
+    struct description_extra *extra; /* NULL: `in` has none */
     char *at, *end;
 };
 
 /* ── small parsers ── */
 
-/* Decimal digits only, at most five of them. */
-static int parse_number(const char *text, const char *what, unsigned min, unsigned max, uint16_t *out, struct err *e)
+/* Accepts only decimal digits: at most five for a 16-bit range, otherwise ten. */
+static int parse_number(const char *text, const char *what, uint32_t min, uint32_t max, uint32_t *out, struct err *e)
 {
-    unsigned n = 0;
-    size_t len = strnlen(text, 6);
-    bool is_number = len > 0 && len < 6;
+    uint64_t n = 0;
+    size_t len = strnlen(text, 11);
+    bool is_number = len > 0 && len <= (max > UINT16_MAX ? 10U : 5U);
     for (size_t i = 0; i < len && is_number; i++) {
         is_number = text[i] >= '0' && text[i] <= '9';
         n = n * 10 + (unsigned)(text[i] - '0');
     }
     if (!is_number || n < min || n > max)
         return err_set(e, ERR_BADARG, "%s \"%.32s\": a number from %u to %u is expected", what, text, min, max);
-    *out = (uint16_t)n;
+    *out = (uint32_t)n;
     return 0;
 }
 
-/* Decimal; returns where it goes on. A registration writes its address twice: with printf that is a quarter of the
- * instructions it takes. */
-static char *put_number(char *out, unsigned n)
+char *decimal_put(char *out, uint16_t n)
 {
     char digits[5];
     size_t len = 0;
@@ -75,7 +76,7 @@ static char *put_v4(char *out, const uint8_t v4[4], char between)
     for (int i = 0; i < 4; i++) {
         if (i > 0)
             *out++ = between;
-        out = put_number(out, v4[i]);
+        out = decimal_put(out, v4[i]);
     }
     return out;
 }
@@ -106,7 +107,7 @@ static void default_id(struct head *h)
     if (d->has_v4) {
         char *end = put_v4(out, d->v4, '-');
         *end++ = '-';
-        *put_number(end, d->port) = '\0';
+        *decimal_put(end, d->port) = '\0';
         return;
     }
     unsigned g[8];
@@ -134,15 +135,25 @@ static int parse_id(struct head *h, const char *id, struct err *e)
     return 0;
 }
 
-static int parse_numbers(struct head *h, const struct description_input *in, struct err *e)
+/* Parses the numbers that every instance has, and measures the other single values for fill_extra. */
+static int parse_values(struct head *h, const struct description_input *in, struct err *e)
 {
-    struct description *d = &h->fixed.d;
-    int rc = parse_number(in->port, "port", 0, 65535, &d->port, e);
-    d->weight = 1;
-    if (rc == 0 && in->weight != NULL)
-        rc = parse_number(in->weight, "WEIGHT", 1, 65535, &d->weight, e);
-    if (rc == 0 && in->priority != NULL)
-        rc = parse_number(in->priority, "PRIORITY", 0, 65535, &d->priority, e);
+    uint32_t n = 0;
+    int rc = parse_number(in->port, "port", 0, 65535, &n, e);
+    h->fixed.d.port = (uint16_t)n;
+    ATTRIBUTE_FOREACH (id) {
+        const struct attribute *a = &attribute_table[id];
+        const char *text = attribute_input(in, id);
+        if (a->member != 0) {
+            n = a->fallback;
+            if (rc == 0 && text != NULL)
+                rc = parse_number(text, a->keyword, a->min, a->max, &n, e);
+            *(uint16_t *)(void *)(h->fixed.room + a->member) = (uint16_t)n;
+        } else if (text != NULL) {
+            h->present |= 1U << id;
+            h->value_bytes += strlen(text) + 1;
+        }
+    }
     return rc;
 }
 
@@ -157,13 +168,13 @@ static int parse_head(struct head *h, const struct description_input *in, struct
     d->has_v6 = h->address.has_v6;
     d->has_host = h->address.host != NULL;
     memcpy(d->v4, h->address.v4, sizeof(d->v4));
-    rc = parse_numbers(h, in, e);
+    rc = parse_values(h, in, e);
     return rc == 0 ? parse_id(h, in->id, e) : rc;
 }
 
 /* ── the parts that few have ── */
 
-static const char *keep(struct fill *f, const char *text)
+static char *keep(struct fill *f, const char *text)
 {
     size_t size = strlen(text) + 1;
     must((size_t)(f->end - f->at) >= size);
@@ -220,17 +231,6 @@ static bool is_meta_key(const char *key)
     return true;
 }
 
-static bool is_same_key(const char *a, const char *b)
-{
-    for (; *a != '\0' && *b != '\0'; a++, b++) {
-        char x = *a >= 'A' && *a <= 'Z' ? (char)(*a | 0x20) : *a;
-        char y = *b >= 'A' && *b <= 'Z' ? (char)(*b | 0x20) : *b;
-        if (x != y)
-            return false;
-    }
-    return *a == *b;
-}
-
 static int fill_meta(struct fill *f, struct err *e)
 {
     for (size_t i = 0; i < f->in->n_meta; i++) {
@@ -240,7 +240,7 @@ static int fill_meta(struct fill *f, struct err *e)
         if (strlen(m->key) + 1 + strlen(m->value) > META_PAIR_MAX)
             return err_set(e, ERR_LIMIT, "metadata \"%.64s\": key=value has more than %d bytes", m->key, META_PAIR_MAX);
         for (size_t j = 0; j < i; j++)
-            if (is_same_key(f->meta[j].key, m->key))
+            if (strcasecmp(f->meta[j].key, m->key) == 0)
                 return err_set(e, ERR_BADARG, "metadata key \"%.64s\" is given twice", m->key);
         f->meta[i].key = keep(f, m->key);
         f->meta[i].value = keep(f, m->value);
@@ -286,7 +286,10 @@ static int parse_port(const struct port_input *in, char name[PORT_NAME_MAX + 1],
                        in->number, name);
     memcpy(number, in->number, len);
     number[len] = '\0';
-    return parse_number(number, "named port", 1, 65535, &out->number, e);
+    uint32_t n = 0;
+    int rc = parse_number(number, "named port", 1, 65535, &n, e);
+    out->number = (uint16_t)n;
+    return rc;
 }
 
 static int fill_ports(struct fill *f, struct err *e)
@@ -324,20 +327,14 @@ static int fill_checks(struct fill *f, struct err *e)
     return 0;
 }
 
-static const char *keep_region(struct fill *f, const char *name, struct err *e)
-{
-    char folded[REGION_NAME_MAX + 1];
-    return region_name_check(name, e) == 0 ? keep(f, label_fold(name, folded)) : NULL;
-}
-
 static int fill_region_address(struct fill *f, const struct region_input *in, struct err *e)
 {
-    struct region_address *all = f->region_addresses, *out = &all[f->regions->n_addresses];
+    struct region_address *all = f->region_addresses, *out = &all[f->extra->n_addresses];
     struct address address;
     struct err why;
-    out->region = keep_region(f, in->region, e);
-    if (out->region == NULL)
+    if (region_name_check(in->region, e) != 0)
         return ERR_BADARG;
+    out->region = label_fold(in->region, keep(f, in->region));
     for (const struct region_address *a = all; a < out; a++)
         if (strcmp(a->region, out->region) == 0)
             return err_set(e, ERR_BADARG,
@@ -351,23 +348,46 @@ static int fill_region_address(struct fill *f, const struct region_input *in, st
     out->has_v6 = address.has_v6;
     memcpy(out->v4, address.v4, sizeof(out->v4));
     memcpy(out->v6, address.v6, sizeof(out->v6));
-    f->regions->n_addresses++;
+    f->extra->n_addresses++;
     return 0;
 }
 
-static int fill_regions(struct fill *f, struct err *e)
+static int check_value(const struct attribute *a, const char *text, struct err *e)
 {
-    if (f->in->region != NULL) {
-        f->regions->name = keep_region(f, f->in->region, e);
-        if (f->regions->name == NULL)
-            return ERR_BADARG;
-    }
-    for (size_t i = 0; i < f->in->n_region_addresses; i++) {
-        int rc = fill_region_address(f, &f->in->region_addresses[i], e);
-        if (rc != 0)
-            return rc;
-    }
+    uint32_t n;
+    if (a->validate != NULL)
+        return a->validate(text, e);
+    if (a->type == ATTR_NUMBER)
+        return parse_number(text, a->keyword, a->min, a->max, &n, e);
+    if (a->type == ATTR_FLAG && strcmp(text, ATTRIBUTE_FLAG_SET) != 0)
+        return err_set(e, ERR_BADARG, "%s \"%.32s\": " ATTRIBUTE_FLAG_SET " is expected", a->keyword, text);
+    if (a->type == ATTR_STRING && (text[0] == '\0' || strlen(text) > a->max || !is_printable(text)))
+        return err_set(e, ERR_BADARG, "%s \"%.64s\": 1 to %u printable bytes are expected", a->keyword, text, a->max);
     return 0;
+}
+
+/* Values are normalized, because they are compared as text. */
+static int fill_value(struct fill *f, const struct attribute *a, const char *text, struct err *e)
+{
+    int rc = check_value(a, text, e);
+    while (a->type == ATTR_NUMBER && text[0] == '0' && text[1] != '\0')
+        text++;
+    char *copy = keep(f, text);
+    if (a->is_folded)
+        label_fold(text, copy);
+    return rc;
+}
+
+static int fill_extra(struct fill *f, struct err *e)
+{
+    int rc = 0;
+    f->extra->values = f->at;
+    ATTRIBUTE_FOREACH (id)
+        if (rc == 0 && (f->extra->present & 1U << id) != 0)
+            rc = fill_value(f, &attribute_table[id], attribute_input(f->in, id), e);
+    for (size_t i = 0; rc == 0 && i < f->in->n_region_addresses; i++)
+        rc = fill_region_address(f, &f->in->region_addresses[i], e);
+    return rc;
 }
 
 /* ── the block ── */
@@ -398,7 +418,6 @@ static int check_limits(const struct description_input *in, const struct descrip
 static size_t string_bytes(const struct description_input *in, const char *host)
 {
     size_t n = in->n_ports * (PORT_NAME_MAX + 1) + (host != NULL ? strlen(host) + 1 : 0);
-    n += in->region != NULL ? strlen(in->region) + 1 : 0;
     for (size_t i = 0; i < in->n_region_addresses; i++)
         n += strlen(in->region_addresses[i].region) + 1;
     for (size_t i = 0; i < in->n_tags; i++)
@@ -415,23 +434,23 @@ static size_t aligned(size_t size)
     return (size + 7) & ~(size_t)7;
 }
 
-/*  description, id | more | regions | checks | metadata | addresses | tags | ports | strings   : falling alignment, so there
- *  is no padding.
- *  Without anything to tell `more` about the block ends with the id. */
+/*     description, id | more | extra | checks | metadata | addresses | tags | ports | strings
+ *
+ * Alignment decreases, so there is no padding. If `more` would be empty, the block ends with the ID. */
 static int fill_begin(struct fill *f, const struct head *h, const struct description_input *in)
 {
     size_t own = offsetof(struct description, id) + strlen(h->fixed.d.id) + 1;
-    bool has_regions = in->region != NULL || in->n_region_addresses > 0;
-    size_t regions = aligned(own) + sizeof(struct description_more);
-    size_t checks = regions + (has_regions ? sizeof(struct description_regions) : 0);
+    bool has_extra = h->present != 0 || in->n_region_addresses > 0;
+    size_t extra = aligned(own) + sizeof(struct description_more);
+    size_t checks = extra + (has_extra ? sizeof(struct description_extra) : 0);
     size_t meta = checks + in->n_checks * sizeof(struct check_spec);
     size_t addresses = meta + in->n_meta * sizeof(struct meta);
     size_t tags = addresses + in->n_region_addresses * sizeof(struct region_address);
     size_t ports = tags + in->n_tags * sizeof(char *);
     size_t strings = ports + in->n_ports * sizeof(struct named_port);
-    size_t size = strings + string_bytes(in, h->address.host);
+    size_t size = strings + h->value_bytes + string_bytes(in, h->address.host);
     _Static_assert(sizeof(struct check_spec) % 8 == 0, "arrays must stay aligned");
-    bool has_more = h->fixed.d.has_v6 || size > regions;
+    bool has_more = h->fixed.d.has_v6 || size > extra;
     char *block = calloc(1, has_more ? size : own > sizeof(*f->d) ? own : sizeof(*f->d));
     if (block == NULL)
         return ERR_NOMEM;
@@ -454,10 +473,10 @@ static int fill_begin(struct fill *f, const struct head *h, const struct descrip
     else
         memcpy(more->v6, h->address.v6, sizeof(more->v6));
     f->d->more = more;
-    if (has_regions) {
-        f->d->has_regions = true;
-        f->regions = (struct description_regions *)(void *)(block + regions);
-        f->regions->addresses = f->region_addresses;
+    if (has_extra) {
+        f->d->has_extra = true;
+        f->extra = (struct description_extra *)(void *)(block + extra);
+        *f->extra = (struct description_extra){.addresses = f->region_addresses, .present = h->present};
     }
     return 0;
 }
@@ -482,8 +501,8 @@ int description_new(const struct description_input *in, const struct description
         rc = fill_ports(&f, e);
     if (rc == 0)
         rc = fill_checks(&f, e);
-    if (rc == 0)
-        rc = fill_regions(&f, e);
+    if (rc == 0 && f.extra != NULL)
+        rc = fill_extra(&f, e);
     if (rc != 0) {
         description_unref(f.d);
         return rc;
@@ -526,12 +545,6 @@ char *description_address(const struct description *d, char out[ADDRESS_TEXT_MAX
     if (d->has_host)
         return strcpy(out, d->more->host);
     return address_text(d->has_v4 ? d->v4 : NULL, d->has_v6 ? d->more->v6 : NULL, out);
-}
-
-const struct description_regions *description_regions(const struct description *d)
-{
-    static const struct description_regions none;
-    return d->has_regions ? (const struct description_regions *)(const void *)(d->more + 1) : &none;
 }
 
 char *region_address_text(const struct region_address *a, char out[ADDRESS_TEXT_MAX])

@@ -9,6 +9,7 @@
 
 #include "base/err.h"
 #include "registry/address.h"
+#include "registry/attribute.h"
 #include "registry/check_spec.h"
 
 #define SERVICE_NAME_MAX     62 /* with a '_' before it, as in _web._tcp, it is a label still */
@@ -50,11 +51,12 @@ struct description_more {
     const struct check_spec *checks;
 };
 
-/* What fewer still have: it stands behind `more`, so that nobody else pays for it. */
-struct description_regions {
-    const char *name; /* where it runs, folded; NULL: nobody said */
+/* The rarest attributes. This follows `more` in the block, and only if the instance sets one of them. */
+struct description_extra {
+    const char *values; /* consecutive strings, one for each bit of `present`; see attribute_text */
     const struct region_address *addresses;
-    size_t n_addresses;
+    uint32_t n_addresses;
+    uint32_t present; /* a bit for each enum attribute_id that is in `values` */
 };
 
 struct description {
@@ -63,7 +65,7 @@ struct description {
     const struct description_more *more; /* part of the block; NULL: neither IPv6 nor host, and all of n_* are 0 */
     uint16_t port, weight, priority;     /* port 0: none */
     bool has_v4 : 1, has_v6 : 1, has_host : 1; /* the last one, or any of the others */
-    bool has_regions : 1;
+    bool has_extra : 1;
     uint8_t v4[4];
     uint16_t n_tags, n_meta, n_ports, n_checks;
     char id[]; /* as shown; letters, digits, hyphens */
@@ -78,12 +80,15 @@ struct region_input {
     const char *region, *address; /* as `address` below, but no name of a host */
 };
 
+#define DESCRIPTION_INPUT_MEMBER(keyword, name, ...) const char *name;
+
 struct description_input {
-    const char *id;                /* NULL: made from address and port */
-    const char *address;           /* "10.0.0.5", "2001:db8::1", "v4,v6", or the name of a host */
-    const char *port;              /* decimal text, 0..65535; 0: nothing listens, or nobody said where */
-    uint32_t lease_ms;             /* 0: permanent; the caller applied default and bounds */
-    const char *weight, *priority; /* decimal text, NULL: default */
+    /* The single values as text (id, weight, region, ...), or NULL for the default. The default ID is derived from the
+     * address and the port. description_new ignores `ttl` and `session`. */
+    REGISTER_OPTIONS(DESCRIPTION_INPUT_MEMBER, ATTRIBUTE_SKIP)
+    const char *address; /* "10.0.0.5", "2001:db8::1", "v4,v6", or the name of a host */
+    const char *port;    /* decimal text, 0..65535; 0: nothing listens, or nobody said where */
+    uint32_t lease_ms;   /* 0: permanent; the caller applied default and bounds */
     const char *const *tags;
     size_t n_tags;
     const struct meta *meta;
@@ -92,7 +97,6 @@ struct description_input {
     size_t n_ports;
     const char *const *checks; /* specs as text */
     size_t n_checks;
-    const char *region; /* NULL: nobody said */
     const struct region_input *region_addresses;
     size_t n_region_addresses; /* at most REGION_ADDRESSES_MAX */
 };
@@ -114,8 +118,8 @@ bool description_is_same(const struct description *a, const struct description *
 bool description_is_same_but_lease(const struct description *a, const struct description *b);
 bool description_is_imported(const struct description *d); /* it has the metadata META_ETCD_KEY */
 bool description_is_same_place(const struct description *a, const struct description *b); /* addresses or host, port */
-/* Never NULL; all of it 0 if it said nothing of regions. */
-const struct description_regions *description_regions(const struct description *d);
+/* Never returns NULL: without has_extra, all members are 0. */
+const struct description_extra *description_extra(const struct description *d);
 /* "10.0.0.5", "2001:db8::1", "10.0.0.5,2001:db8::1" or "db1.example.com" */
 #define ADDRESS_TEXT_MAX (HOST_NAME_LEN_MAX + 1)
 char *description_address(const struct description *d, char out[ADDRESS_TEXT_MAX]);
@@ -124,6 +128,9 @@ char *region_address_text(const struct region_address *a, char out[ADDRESS_TEXT_
  * is not known, and then it is the name. Returns out. */
 char *description_target(const struct description *d, const struct host_addresses *resolved,
                          char out[ADDRESS_TEXT_MAX]);
+
+/* Writes up to five digits without a NUL, and returns their end. printf would cost a quarter of a registration. */
+char *decimal_put(char *out, uint16_t n);
 
 /* A label for comparison: case folded and '_' as '-'. `out` has room for strlen(in) + 1. Returns out. */
 char *label_fold(const char *in, char *out);

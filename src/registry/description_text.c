@@ -5,6 +5,7 @@
  * names it. */
 #include "registry/description_text.h"
 
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -19,47 +20,26 @@ static void write_escaped(struct buf *out, const char *s)
             buf_putc(out, *s);
 }
 
-/* `word` and a blank, on a line of its own. */
-static void begin_line(struct buf *out, size_t start, const char *word)
-{
-    if (out->len > start)
-        buf_putc(out, '\n');
-    buf_puts(out, word);
-    buf_putc(out, ' ');
-}
-
 void description_text_write(const struct description *d, struct buf *out)
 {
     size_t start = out->len;
-    for (size_t i = 0; i < d->n_tags; i++) {
-        begin_line(out, start, "tag");
-        write_escaped(out, d->more->tags[i]);
-    }
-    for (size_t i = 0; i < d->n_meta; i++) {
-        begin_line(out, start, "meta");
-        write_escaped(out, d->more->meta[i].key);
-        buf_putc(out, '=');
-        write_escaped(out, d->more->meta[i].value);
-    }
-    for (size_t i = 0; i < d->n_ports; i++) {
-        const struct named_port *p = &d->more->ports[i];
-        begin_line(out, start, "port");
-        buf_printf(out, "%s %u/%s", p->name, p->number, p->is_udp ? "udp" : "tcp");
-    }
-    for (size_t i = 0; i < d->n_checks; i++) {
-        begin_line(out, start, "check");
-        write_escaped(out, d->more->checks[i].text);
-    }
-    const struct description_regions *r = description_regions(d);
-    if (r->name != NULL) {
-        begin_line(out, start, "region");
-        buf_puts(out, r->name);
-    }
-    for (size_t i = 0; i < r->n_addresses; i++) {
-        const struct region_address *a = &r->addresses[i];
-        char address[ADDRESS_TEXT_MAX];
-        begin_line(out, start, "addr");
-        buf_printf(out, "%s %s", a->region, region_address_text(a, address));
+    if (d->more == NULL)
+        return;
+    ATTRIBUTE_FOREACH (id) {
+        const struct attribute *a = &attribute_table[id];
+        for (size_t i = 0, n = a->member == 0 ? attribute_count(d, id) : 0; i < n; i++) {
+            struct attribute_item item;
+            attribute_get(d, id, i, &item);
+            if (out->len > start)
+                buf_putc(out, '\n');
+            buf_puts(out, a->stored_as);
+            buf_putc(out, ' ');
+            if (item.key != NULL) {
+                write_escaped(out, item.key);
+                buf_putc(out, a->separator);
+            }
+            write_escaped(out, item.value);
+        }
     }
 }
 
@@ -73,12 +53,13 @@ static int reserve(struct description_text *t, const char *text)
     if (n <= t->cap)
         return 0;
     description_text_fini(t);
-    t->tags = malloc(n * sizeof(char *));
-    t->checks = malloc(n * sizeof(char *));
-    t->meta = malloc(n * sizeof(*t->meta));
-    t->ports = malloc(n * sizeof(*t->ports));
-    t->region_addresses = malloc(n * sizeof(*t->region_addresses));
-    if (t->tags == NULL || t->checks == NULL || t->meta == NULL || t->ports == NULL || t->region_addresses == NULL)
+    t->lists.tags = malloc(n * sizeof(char *));
+    t->lists.checks = malloc(n * sizeof(char *));
+    t->lists.meta = malloc(n * sizeof(*t->lists.meta));
+    t->lists.ports = malloc(n * sizeof(*t->lists.ports));
+    t->lists.region_addresses = malloc(n * sizeof(*t->lists.region_addresses));
+    if (t->lists.tags == NULL || t->lists.checks == NULL || t->lists.meta == NULL || t->lists.ports == NULL ||
+        t->lists.region_addresses == NULL)
         return ERR_NOMEM;
     t->cap = n;
     return 0;
@@ -86,11 +67,11 @@ static int reserve(struct description_text *t, const char *text)
 
 void description_text_fini(struct description_text *t)
 {
-    free(t->tags);
-    free(t->checks);
-    free(t->meta);
-    free(t->ports);
-    free(t->region_addresses);
+    free(t->lists.tags);
+    free(t->lists.checks);
+    free(t->lists.meta);
+    free(t->lists.ports);
+    free(t->lists.region_addresses);
     *t = (struct description_text){0};
 }
 
@@ -123,24 +104,31 @@ static char *split(char *s, char separator)
 
 static bool read_line(struct description_text *t, char *line, struct description_input *in)
 {
-    char *value = split(line, ' '), *second;
+    char *value = split(line, ' '), *key = value;
     if (value == NULL || !unescape(value))
         return false;
-    if (strcmp(line, "tag") == 0)
-        t->tags[in->n_tags++] = value;
-    else if (strcmp(line, "check") == 0)
-        t->checks[in->n_checks++] = value;
-    else if (strcmp(line, "meta") == 0 && (second = split(value, '=')) != NULL)
-        t->meta[in->n_meta++] = (struct meta){.key = value, .value = second};
-    else if (strcmp(line, "port") == 0 && (second = split(value, ' ')) != NULL)
-        t->ports[in->n_ports++] = (struct port_input){.name = value, .number = second};
-    else if (strcmp(line, "region") == 0)
-        in->region = value;
-    else if (strcmp(line, "addr") == 0 && (second = split(value, ' ')) != NULL)
-        t->region_addresses[in->n_region_addresses++] = (struct region_input){.region = value, .address = second};
-    else
-        return false;
-    return true;
+    ATTRIBUTE_FOREACH (id) {
+        const struct attribute *a = &attribute_table[id];
+        if (a->member != 0 || strcmp(line, a->stored_as) != 0)
+            continue;
+        if (a->type == ATTR_MAP && (value = split(key, a->separator)) == NULL)
+            return false;
+        attribute_add(in, &t->lists, id, key, value);
+        return true;
+    }
+    return false;
+}
+
+static int reject_line(const char *line, struct err *e)
+{
+    char names[ERR_TEXT_MAX] = "";
+    size_t len = 0;
+    ATTRIBUTE_FOREACH (id) {
+        const char *between = len == 0 ? "" : id + 1 < ATTRIBUTE_SESSION ? ", " : " or ";
+        if (attribute_table[id].member == 0 && len < sizeof(names))
+            len += (size_t)snprintf(names + len, sizeof(names) - len, "%s%s", between, attribute_table[id].stored_as);
+    }
+    return err_set(e, ERR_FORMAT, "\"%.64s\": %s, a blank and its value are expected", line, names);
 }
 
 int description_text_read(struct description_text *t, char *text, struct description_input *in, struct err *e)
@@ -149,31 +137,37 @@ int description_text_read(struct description_text *t, char *text, struct descrip
     if (rc != 0)
         return err_set(e, rc, "out of memory");
     in->n_tags = in->n_checks = in->n_meta = in->n_ports = in->n_region_addresses = 0;
-    in->region = NULL;
-    in->tags = t->tags;
-    in->checks = t->checks;
-    in->meta = t->meta;
-    in->ports = t->ports;
-    in->region_addresses = t->region_addresses;
+    ATTRIBUTE_FOREACH (id)
+        if (!attribute_table[id].is_repeatable && attribute_table[id].member == 0)
+            attribute_add(in, NULL, id, NULL, NULL);
     while (text != NULL && *text != '\0') {
         char *line = text;
         text = split(text, '\n');
         if (!read_line(t, line, in))
-            return err_set(e, ERR_FORMAT,
-                           "\"%.64s\": tag, meta, port, check, region or addr, a blank and its value are expected",
-                           line);
+            return reject_line(line, e);
     }
     return 0;
 }
 
-void description_json(struct json *j, const struct description *d)
+void attribute_json(struct json *j, const struct description *d, enum attribute_id id)
 {
-    json_open(j, "tags", '[');
-    for (uint16_t i = 0; i < d->n_tags; i++)
-        json_text(j, NULL, d->more->tags[i]);
-    json_close(j, ']');
-    json_open(j, "meta", '{');
-    for (uint16_t i = 0; i < d->n_meta; i++)
-        json_text_named(j, d->more->meta[i].key, d->more->meta[i].value);
-    json_close(j, '}');
+    const struct attribute *a = &attribute_table[id];
+    size_t n = attribute_count(d, id);
+    if (a->is_repeatable) {
+        json_open(j, a->name, a->type == ATTR_MAP ? '{' : '[');
+        for (size_t i = 0; i < n; i++) {
+            struct attribute_item item;
+            attribute_get(d, id, i, &item);
+            if (item.key != NULL)
+                json_name(j, item.key);
+            json_text(j, NULL, item.value);
+        }
+        json_close(j, a->type == ATTR_MAP ? '}' : ']');
+    } else if (a->type == ATTR_FLAG) {
+        json_bool(j, a->name, n > 0);
+    } else if (a->type == ATTR_NUMBER && n > 0) {
+        json_uint(j, a->name, attribute_number(d, id));
+    } else {
+        json_text(j, a->name, attribute_text(d, id));
+    }
 }

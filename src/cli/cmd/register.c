@@ -13,7 +13,6 @@ enum { KEY_KEEP = REGISTRATION_KEYS };
 const struct arg_row register_options[] = {
     {KEY_KEEP, 'k', "keep", NULL, "renew until SIGTERM or SIGINT, then deregister"},
     REGISTRATION_ROWS,
-    {0, 0, NULL, NULL, NULL},
 };
 
 static int keep(struct cli *cli, const struct registration *r)
@@ -71,7 +70,7 @@ int verb_register(struct cli *cli, struct args *a)
     const struct arg_row *row;
     while ((row = cli_next(cli, a)) != NULL) {
         is_kept |= row->key == KEY_KEEP;
-        is_session |= row->key == REGISTRATION_SESSION;
+        is_session |= row->key == REGISTRATION_KEY(ATTRIBUTE_SESSION);
         if (row->key != KEY_KEEP && registration_option(cli, &r, row, a->value) != CLI_OK)
             return CLI_USAGE;
     }

@@ -39,7 +39,6 @@ const struct arg_row run_options[] = {
     {KEY_WAIT_PORT, 0, "wait-port", "DURATION", "give its port so long to open (30s); 0: register at once"},
     {KEY_DRAIN_WAIT, 0, "drain-wait", "DURATION", "wait at most so long between draining and stopping it (30s)"},
     REGISTRATION_ROWS,
-    {0, 0, NULL, NULL, NULL},
 };
 
 struct run {

@@ -25,9 +25,9 @@ struct parts {
     const char *tags[PARTS_MAX], *checks[PARTS_MAX];
     struct meta meta[PARTS_MAX];
     struct port_input ports[PARTS_MAX];
-    struct region_input region_addresses[REGION_ADDRESSES_MAX];
+    struct region_input region_addresses[PARTS_MAX];
     char numbers[PARTS_MAX][NUMBER]; /* of the ports */
-    char port[NUMBER], weight[NUMBER], priority[NUMBER];
+    char port[NUMBER], values[N_REGISTER_OPTIONS][NUMBER];
     char address[ADDRESS_TEXT_MAX];
 };
 
@@ -39,22 +39,10 @@ static const char *text_of(const struct reply *r)
     return r->type == REPLY_TEXT ? r->text : "";
 }
 
-static const char *number_of(const struct reply *map, const char *field, int64_t otherwise, char out[NUMBER])
+static const char *number_text(int64_t n, char out[NUMBER])
 {
-    snprintf(out, NUMBER, "%" PRId64, reply_field_number(map, field, otherwise));
+    snprintf(out, NUMBER, "%" PRId64, n);
     return out;
-}
-
-static void collect_tags(struct parts *p, const struct reply *list)
-{
-    for (size_t i = 0; i < list->n && p->in.n_tags < PARTS_MAX; i++)
-        p->tags[p->in.n_tags++] = text_of(&list->items[i]);
-}
-
-static void collect_meta(struct parts *p, const struct reply *map)
-{
-    for (size_t i = 0; i + 1 < map->n && p->in.n_meta < PARTS_MAX; i += 2)
-        p->meta[p->in.n_meta++] = (struct meta){text_of(&map->items[i]), text_of(&map->items[i + 1])};
 }
 
 static void collect_ports(struct parts *p, const struct reply *list)
@@ -79,11 +67,32 @@ static void collect_checks(struct parts *p, const struct reply *list)
     }
 }
 
-static void collect_region_addresses(struct parts *p, const struct reply *map)
+static void collect_items(struct parts *p, enum attribute_id id, const struct reply *list)
 {
-    for (size_t i = 0; i + 1 < map->n && p->in.n_region_addresses < REGION_ADDRESSES_MAX; i += 2)
-        p->region_addresses[p->in.n_region_addresses++] =
-            (struct region_input){text_of(&map->items[i]), text_of(&map->items[i + 1])};
+    const struct attribute_lists lists = {p->tags, p->checks, p->meta, p->ports, p->region_addresses};
+    size_t step = attribute_table[id].type == ATTR_MAP ? 2 : 1;
+    for (size_t i = 0; i + step <= list->n && i / step < PARTS_MAX; i += step)
+        attribute_add(&p->in, &lists, id, text_of(&list->items[i]), text_of(&list->items[i + step - 1]));
+}
+
+/* Ignores a field of the wrong type. */
+static void collect_attribute(struct parts *p, enum attribute_id id, const struct reply *field)
+{
+    const struct attribute *a = &attribute_table[id];
+    if (field->type != (a->is_repeatable ? REPLY_LIST : a->type == ATTR_STRING ? REPLY_TEXT : REPLY_NUMBER))
+        return;
+    if (id == ATTRIBUTE_PORT)
+        collect_ports(p, field);
+    else if (id == ATTRIBUTE_CHECK)
+        collect_checks(p, field);
+    else if (a->is_repeatable)
+        collect_items(p, id, field);
+    else if (a->type == ATTR_NUMBER)
+        attribute_add(&p->in, NULL, id, NULL, number_text(field->number, p->values[id]));
+    else if (a->type == ATTR_STRING)
+        attribute_add(&p->in, NULL, id, NULL, field->text);
+    else if (field->number != 0)
+        attribute_add(&p->in, NULL, id, NULL, ATTRIBUTE_FLAG_SET);
 }
 
 static const char *first_with(const struct reply *list, bool has_colon)
@@ -105,33 +114,19 @@ static const char *resolved_address(const struct reply *list, char out[ADDRESS_T
 static void collect(struct parts *p, const struct reply *map, bool is_by_address)
 {
     const struct reply *resolved = is_by_address ? reply_field(map, "resolved") : NULL;
-    static const struct {
-        const char *field;
-        void (*collect)(struct parts *p, const struct reply *list);
-    } lists[] = {{"tags", collect_tags},
-                 {"meta", collect_meta},
-                 {"ports", collect_ports},
-                 {"checks", collect_checks},
-                 {"region_addresses", collect_region_addresses}};
     p->in = (struct description_input){
         .id = reply_field_text(map, "id", ""),
         .address = resolved != NULL ? resolved_address(resolved, p->address) : reply_field_text(map, "address", ""),
-        .port = number_of(map, "port", 0, p->port),
-        .weight = number_of(map, "weight", 1, p->weight),
-        .priority = number_of(map, "priority", 0, p->priority),
-        .tags = p->tags,
-        .meta = p->meta,
+        .port = number_text(reply_field_number(map, "port", 0), p->port),
         .ports = p->ports,
         .checks = p->checks,
-        .region = reply_field_text(map, "region", NULL),
-        .region_addresses = p->region_addresses,
     };
     int64_t lease_ms = reply_field_number(map, "lease_ms", 1000 * reply_field_number(map, "lease", 0));
     p->in.lease_ms = lease_ms < 0 || lease_ms > UINT32_MAX ? 0 : (uint32_t)lease_ms;
-    for (size_t i = 0; i < sizeof(lists) / sizeof(lists[0]); i++) {
-        const struct reply *list = reply_field(map, lists[i].field);
-        if (list != NULL && list->type == REPLY_LIST)
-            lists[i].collect(p, list);
+    ATTRIBUTE_FOREACH (id) {
+        const struct reply *field = reply_field(map, attribute_table[id].name);
+        if (field != NULL)
+            collect_attribute(p, id, field);
     }
 }
 

@@ -71,8 +71,8 @@ static void write_instance(struct format_run *f, const struct catalog_service *s
     write_label(f, "id", d->id);
     if (!i->is_served)
         write_label(f, "state", instance_state_name(i->state));
-    if (description_regions(d)->name != NULL)
-        write_label(f, "region", description_regions(d)->name);
+    if (attribute_text(d, ATTRIBUTE_REGION) != NULL)
+        write_label(f, "region", attribute_text(d, ATTRIBUTE_REGION));
     write_tags(f, d);
     write_meta(f, s, d);
     buf_puts(f->out, "}}");

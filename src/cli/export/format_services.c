@@ -15,24 +15,29 @@ static void write_text(struct format_run *f, const struct catalog_service *s, co
     buf_json_string(f->out, text, strlen(text));
 }
 
-static void write_tags(struct format_run *f, const struct catalog_service *s, const struct description *d)
+/* Omits an attribute that reading the file would restore by default. */
+static void write_attribute(struct format_run *f, const struct catalog_service *s, const struct description *d,
+                            enum attribute_id id)
 {
-    for (size_t i = 0; i < d->n_tags; i++) {
-        buf_puts(f->out, i == 0 ? ", \"tags\": [" : ", ");
-        write_text(f, s, d, "tag", d->more->tags[i]);
+    const struct attribute *a = &attribute_table[id];
+    size_t n = attribute_count(d, id);
+    if (n == 0 || (a->member != 0 && attribute_number(d, id) == a->fallback))
+        return;
+    buf_printf(f->out, ", \"%s\": %s", a->name, a->type == ATTR_MAP ? "{" : a->type == ATTR_LIST ? "[" : "");
+    for (size_t i = 0; i < n; i++) {
+        struct attribute_item item;
+        attribute_get(d, id, i, &item);
+        buf_puts(f->out, i > 0 ? ", " : "");
+        if (item.key != NULL) {
+            buf_json_string(f->out, item.key, strlen(item.key));
+            buf_puts(f->out, ": ");
+        }
+        if (a->type == ATTR_NUMBER || a->type == ATTR_FLAG)
+            buf_puts(f->out, a->type == ATTR_FLAG ? "true" : item.value);
+        else
+            write_text(f, s, d, id == ATTRIBUTE_META ? "metadata value" : a->stored_as, item.value);
     }
-    buf_puts(f->out, d->n_tags > 0 ? "]" : "");
-}
-
-static void write_meta(struct format_run *f, const struct catalog_service *s, const struct description *d)
-{
-    for (size_t i = 0; i < d->n_meta; i++) {
-        buf_puts(f->out, i == 0 ? ", \"meta\": {" : ", ");
-        write_text(f, s, d, "metadata key", d->more->meta[i].key);
-        buf_puts(f->out, ": ");
-        write_text(f, s, d, "metadata value", d->more->meta[i].value);
-    }
-    buf_puts(f->out, d->n_meta > 0 ? "}" : "");
+    buf_puts(f->out, a->type == ATTR_MAP ? "}" : a->type == ATTR_LIST ? "]" : "");
 }
 
 /* An object has each name once. */
@@ -58,27 +63,6 @@ static void write_ports(struct format_run *f, const struct description *d)
     buf_puts(f->out, d->n_ports == 0 ? "" : is_list ? "]" : "}");
 }
 
-static void write_checks(struct format_run *f, const struct catalog_service *s, const struct description *d)
-{
-    for (size_t i = 0; i < d->n_checks; i++) {
-        buf_puts(f->out, i == 0 ? ", \"checks\": [" : ", ");
-        write_text(f, s, d, "check", d->more->checks[i].text);
-    }
-    buf_puts(f->out, d->n_checks > 0 ? "]" : "");
-}
-
-static void write_regions(struct format_run *f, const struct description *d)
-{
-    const struct description_regions *r = description_regions(d);
-    char address[ADDRESS_TEXT_MAX];
-    if (r->name != NULL)
-        buf_printf(f->out, ", \"region\": \"%s\"", r->name);
-    for (size_t i = 0; i < r->n_addresses; i++)
-        buf_printf(f->out, "%s\"%s\": \"%s\"", i == 0 ? ", \"region_addresses\": {" : ", ", r->addresses[i].region,
-                   region_address_text(&r->addresses[i], address));
-    buf_puts(f->out, r->n_addresses > 0 ? "}" : "");
-}
-
 static void write_instance(struct format_run *f, const struct catalog_service *s, const struct catalog_instance *i)
 {
     const struct description *d = i->desc;
@@ -86,17 +70,17 @@ static void write_instance(struct format_run *f, const struct catalog_service *s
     buf_puts(f->out, f->n_instances++ > 0 ? ",\n  " : "\n  ");
     buf_printf(f->out, "{\"name\": \"%s\", \"id\": \"%s\", \"address\": \"%s\", \"port\": %u", s->name, d->id,
                description_address(d, text), d->port);
-    write_tags(f, s, d);
-    write_meta(f, s, d);
-    if (d->weight != 1)
-        buf_printf(f->out, ", \"weight\": %u", d->weight);
-    if (d->priority != 0)
-        buf_printf(f->out, ", \"priority\": %u", d->priority);
-    write_ports(f, d);
-    write_regions(f, d);
+    /* Tags and metadata come first and checks last, so that existing backups still compare line by line. */
+    write_attribute(f, s, d, ATTRIBUTE_TAG);
+    write_attribute(f, s, d, ATTRIBUTE_META);
+    ATTRIBUTE_FOREACH (id)
+        if (id == ATTRIBUTE_PORT)
+            write_ports(f, d);
+        else if (id != ATTRIBUTE_TAG && id != ATTRIBUTE_META && id != ATTRIBUTE_CHECK)
+            write_attribute(f, s, d, id);
     if (d->lease_ms != 0)
         buf_printf(f->out, ", \"lease\": \"%s\"", duration_format(d->lease_ms, text));
-    write_checks(f, s, d);
+    write_attribute(f, s, d, ATTRIBUTE_CHECK);
     buf_puts(f->out, i->state == STATE_DRAINING ? ", \"draining\": true}" : "}");
 }
 

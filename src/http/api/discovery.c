@@ -79,8 +79,8 @@ static void write_target(struct http_call *call, struct json *j, struct instance
     json_text(j, "service", i->service->name);
     json_text(j, "__meta_rollcall_id", d->id);
     json_text(j, "__meta_rollcall_state", instance_state_name(i->state));
-    if (description_regions(d)->name != NULL)
-        json_text(j, "__meta_rollcall_region", description_regions(d)->name);
+    if (attribute_text(d, ATTRIBUTE_REGION) != NULL)
+        json_text(j, "__meta_rollcall_region", attribute_text(d, ATTRIBUTE_REGION));
     write_tags(j, d);
     for (uint16_t k = 0; k < d->n_meta; k++)
         write_meta(j, &d->more->meta[k]);

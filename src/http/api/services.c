@@ -73,11 +73,8 @@ static void write_checks(struct json *j, const struct instance *i, uint64_t now_
     json_close(j, ']');
 }
 
-static void write_description(struct json *j, const struct description *d)
+static void write_ports(struct json *j, const struct description *d)
 {
-    json_uint(j, "weight", d->weight);
-    json_uint(j, "priority", d->priority);
-    description_json(j, d);
     json_open(j, "ports", '[');
     for (uint16_t i = 0; i < d->n_ports; i++) {
         json_open(j, NULL, '{');
@@ -87,13 +84,6 @@ static void write_description(struct json *j, const struct description *d)
         json_close(j, '}');
     }
     json_close(j, ']');
-    const struct description_regions *r = description_regions(d);
-    char address[ADDRESS_TEXT_MAX];
-    json_text(j, "region", r->name);
-    json_open(j, "region_addresses", '{');
-    for (size_t i = 0; i < r->n_addresses; i++)
-        json_text_named(j, r->addresses[i].region, region_address_text(&r->addresses[i], address));
-    json_close(j, '}');
 }
 
 /* How long its lease lasts still, or which node knows that. A node of a cluster lets it go a little later than it
@@ -139,7 +129,11 @@ static void write_instance(struct json *j, const struct core_parts *parts, const
     json_text(j, "in_region", publish_region_of(parts->publisher, i));
     if (i->desc->has_host)
         write_host(j, parts, i);
-    write_description(j, i->desc);
+    ATTRIBUTE_FOREACH (id)
+        if (id == ATTRIBUTE_PORT)
+            write_ports(j, i->desc);
+        else if (id != ATTRIBUTE_CHECK)
+            attribute_json(j, i->desc, id);
     write_checks(j, i, now_ms);
     json_close(j, '}');
 }

@@ -221,7 +221,7 @@ void consul_weights(struct json *j, const char *key, const struct instance *i)
 
 void consul_locality(struct json *j, const struct instance *i)
 {
-    const char *region = description_regions(i->desc)->name;
+    const char *region = attribute_text(i->desc, ATTRIBUTE_REGION);
     if (region == NULL)
         return;
     json_open(j, "Locality", '{');

@@ -43,9 +43,10 @@ static void look_at_name(struct server *s, const char *service, const char *id, 
 
 static void look_at(struct server *s, const char *service, const struct description *d)
 {
-    const struct description_regions *r = description_regions(d);
-    if (r->name != NULL) {
-        look_at_name(s, service, d->id, r->name,
+    const struct description_extra *r = description_extra(d);
+    const char *region = attribute_text(d, ATTRIBUTE_REGION);
+    if (region != NULL) {
+        look_at_name(s, service, d->id, region,
                      "it has no section [region NAME]: clients of all regions get the instance");
     }
     for (size_t i = 0; i < r->n_addresses; i++) {

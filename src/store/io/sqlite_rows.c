@@ -13,14 +13,11 @@
 #include "registry/registry.h"
 #include "store/io/sqlite_schema.h"
 
-#define ROOM_MIN 64
-
 struct loader {
     const struct sqlite_source *from;
     sqlite3_stmt *row;
     struct description_text text;
-    char *more; /* room for the present row's */
-    size_t more_cap;
+    struct buf more; /* a copy of the current row's text, which is parsed in place */
 };
 
 static int take_more(struct loader *l, struct description_input *in, struct err *e)
@@ -28,18 +25,11 @@ static int take_more(struct loader *l, struct description_input *in, struct err 
     const char *more = (const char *)sqlite3_column_text(l->row, 9);
     if (more == NULL)
         return 0;
-    size_t size = (size_t)sqlite3_column_bytes(l->row, 9) + 1;
-    if (size > l->more_cap) {
-        free(l->more);
-        l->more_cap = size > ROOM_MIN ? 2 * size : 2 * ROOM_MIN;
-        l->more = malloc(l->more_cap);
-        if (l->more == NULL) {
-            l->more_cap = 0;
-            return err_set(e, ERR_NOMEM, "out of memory");
-        }
-    }
-    memcpy(l->more, more, size);
-    return description_text_read(&l->text, l->more, in, e);
+    buf_reset(&l->more);
+    buf_append(&l->more, more, strlen(more) + 1);
+    if (l->more.failed)
+        return err_set(e, ERR_NOMEM, "out of memory");
+    return description_text_read(&l->text, (char *)l->more.data, in, e);
 }
 
 static int read_state(const char *name, uint8_t *out, struct err *e)
@@ -156,7 +146,7 @@ int sqlite_rows_load(const struct sqlite_source *from, int (*each)(const struct 
     if (rc == 0)
         rc = load_rows(&l, "placed", "SELECT service, id, state, draining FROM placed", read_note, each, arg, e);
     description_text_fini(&l.text);
-    free(l.more);
+    buf_fini(&l.more);
     return rc;
 }
 

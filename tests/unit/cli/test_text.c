@@ -176,10 +176,10 @@ static void a_registration_becomes_a_register(void **state)
     struct cli cli = {.verb = verb_table};
     struct registration r = {.service = "web", .address = "10.0.0.1", .port = "80"};
     char meta[] = "k=v=w", port[] = "metrics=9100/udp", bad[] = "nothing", empty[] = "=v", tag[] = "v2";
-    const struct arg_row meta_row = {REGISTRATION_META, 0, "meta", "KEY=VALUE", ""},
-                         port_row = {REGISTRATION_PORT, 0, "named-port", "NAME=N", ""},
-                         tag_row = {REGISTRATION_TAG, 0, "tag", "TAG", ""},
-                         session_row = {REGISTRATION_SESSION, 0, "session", NULL, ""};
+    const struct arg_row meta_row = {REGISTRATION_KEY(ATTRIBUTE_META), 0, "meta", "KEY=VALUE", ""},
+                         port_row = {REGISTRATION_KEY(ATTRIBUTE_PORT), 0, "named-port", "NAME=N", ""},
+                         tag_row = {REGISTRATION_KEY(ATTRIBUTE_TAG), 0, "tag", "TAG", ""},
+                         session_row = {REGISTRATION_KEY(ATTRIBUTE_SESSION), 0, "session", NULL, ""};
     assert_int_equal(registration_option(&cli, &r, &tag_row, tag), CLI_OK);
     assert_int_equal(registration_option(&cli, &r, &meta_row, meta), CLI_OK);
     assert_int_equal(registration_option(&cli, &r, &port_row, port), CLI_OK);

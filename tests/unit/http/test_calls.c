@@ -148,12 +148,13 @@ static void a_region_is_consuls_locality(void **state)
         200);
     assert_int_equal(
         http_ask(&w, "PUT /v1/agent/check/register", "{\"Name\":\"c\",\"ServiceID\":\"w\",\"TTL\":\"9s\"}"), 200);
-    assert_string_equal(description_regions(only(&w, "web")->desc)->name, "eu"); /* as before there was a check */
+    assert_string_equal(attribute_text(only(&w, "web")->desc, ATTRIBUTE_REGION),
+                        "eu"); /* as before there was a check */
     assert_int_equal(http_ask(&w, "GET /v1/agent/service/w", ""), 200);
     has(&w, "\"Locality\":{\"Region\":\"eu\"}");
     assert_int_equal(
         http_ask(&w, REGISTER, "{\"Name\":\"web\",\"ID\":\"w\",\"Port\":80,\"Locality\":{\"Region\":\"\"}}"), 200);
-    assert_null(description_regions(only(&w, "web")->desc)->name);
+    assert_null(attribute_text(only(&w, "web")->desc, ATTRIBUTE_REGION));
     assert_int_equal(http_ask(&w, REGISTER, "{\"Name\":\"web\",\"ID\":\"w\",\"Port\":80,\"Locality\":\"EU\"}"), 400);
     has(&w, "locality: an object is expected");
     http_world_fini(&w);

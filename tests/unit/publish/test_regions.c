@@ -560,7 +560,7 @@ static void expect_region(const char *id, const char *address, const char *said,
     struct description_input in = {.id = id, .address = address, .port = "80", .region = said};
     struct description *d;
     assert_int_equal(publish_describe(scene.publisher, "web", &in, &limits, &d, NULL), 0);
-    const char *name = description_regions(d)->name;
+    const char *name = attribute_text(d, ATTRIBUTE_REGION);
     assert_string_equal(name != NULL ? name : "none", region);
     description_unref(d);
 }

@@ -328,8 +328,8 @@ static void test_regions(void **state)
     in.region_addresses = good;
     in.n_region_addresses = 2;
     struct description *d = make(&in);
-    const struct description_regions *r = description_regions(d);
-    assert_string_equal(r->name, "eu-west.1");
+    const struct description_extra *r = description_extra(d);
+    assert_string_equal(attribute_text(d, ATTRIBUTE_REGION), "eu-west.1");
     assert_int_equal(r->n_addresses, 2);
     assert_string_equal(r->addresses[0].region, "office-2");
     assert_string_equal(region_address_text(&r->addresses[0], text), "203.0.113.7");
@@ -339,7 +339,7 @@ static void test_regions(void **state)
     in = plain();
     d = make(&in);
     assert_null(d->more); /* a million instances without regions do not pay for them */
-    assert_true(description_regions(d)->name == NULL && description_regions(d)->n_addresses == 0);
+    assert_true(attribute_text(d, ATTRIBUTE_REGION) == NULL && description_extra(d)->n_addresses == 0);
     description_unref(d);
 }
 

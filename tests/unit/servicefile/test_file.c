@@ -51,9 +51,9 @@ static void show(const struct service_file *f, struct buf *out)
                        d->more->ports[k].is_udp ? "/udp" : "");
         for (size_t k = 0; k < d->n_checks; k++)
             buf_printf(out, " (%s)", d->more->checks[k].text);
-        const struct description_regions *r = description_regions(d);
-        if (r->name != NULL)
-            buf_printf(out, " in %s", r->name);
+        const struct description_extra *r = description_extra(d);
+        if (attribute_text(d, ATTRIBUTE_REGION) != NULL)
+            buf_printf(out, " in %s", attribute_text(d, ATTRIBUTE_REGION));
         for (size_t k = 0; k < r->n_addresses; k++)
             buf_printf(out, " %s=%s", r->addresses[k].region, region_address_text(&r->addresses[k], address));
         buf_puts(out, f->items[i].is_draining ? " draining" : "");

@@ -62,9 +62,9 @@ static void all_that_an_instance_may_have(void **state)
     assert_string_equal(d->more->tags[1], "y");
     assert_string_equal(d->more->meta[0].value, "v");
     assert_int_equal(d->n_ports, 2);
-    assert_string_equal(description_regions(d)->name, "eu");
-    assert_int_equal(description_regions(d)->n_addresses, 1);
-    assert_string_equal(description_regions(d)->addresses[0].region, "office");
+    assert_string_equal(attribute_text(d, ATTRIBUTE_REGION), "eu");
+    assert_int_equal(description_extra(d)->n_addresses, 1);
+    assert_string_equal(description_extra(d)->addresses[0].region, "office");
     assert_true(d->more->ports[0].is_udp && d->more->ports[0].number == 9 && !d->more->ports[1].is_udp);
     description_unref(i.desc);
 }

@@ -1,0 +1,152 @@
+/* Uniform access to the attributes of a description, and the comparison that is built on it. Only the repeatable
+ * attributes need code here, because each has its own representation. */
+#include "registry/attribute.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#include "registry/description.h"
+
+#define ONE(KEYWORD, field, syntax, option, placeholder, help, ...)                                                    \
+    {.keyword = #KEYWORD,                                                                                              \
+     .name = #field,                                                                                                   \
+     .usage = syntax,                                                                                                  \
+     .stored_as = #field,                                                                                              \
+     .input = offsetof(struct description_input, field),                                                               \
+     __VA_ARGS__},
+#define MANY(KEYWORD, field, syntax, option, placeholder, help, ...)                                                   \
+    {.keyword = #KEYWORD, .name = #field, .usage = syntax, .is_repeatable = true, __VA_ARGS__},
+
+const struct attribute attribute_table[N_REGISTER_OPTIONS] = {REGISTER_OPTIONS(ONE, MANY)};
+
+const struct description_extra *description_extra(const struct description *d)
+{
+    static const struct description_extra none;
+    return d->has_extra ? (const struct description_extra *)(const void *)(d->more + 1) : &none;
+}
+
+const char *attribute_text(const struct description *d, enum attribute_id id)
+{
+    const struct description_extra *extra = description_extra(d);
+    const char *text = extra->values;
+    if ((extra->present & 1U << id) == 0)
+        return NULL;
+    for (uint32_t earlier = extra->present & ((1U << id) - 1); earlier != 0; earlier &= earlier - 1)
+        text += strlen(text) + 1;
+    return text;
+}
+
+uint32_t attribute_number(const struct description *d, enum attribute_id id)
+{
+    const struct attribute *a = &attribute_table[id];
+    if (a->member != 0)
+        return *(const uint16_t *)(const void *)((const char *)d + a->member);
+    const char *text = attribute_text(d, id);
+    return text == NULL ? a->fallback : a->type == ATTR_FLAG ? 1 : (uint32_t)strtoul(text, NULL, 10);
+}
+
+size_t attribute_count(const struct description *d, enum attribute_id id)
+{
+    switch (id) {
+    case ATTRIBUTE_TAG:
+        return d->n_tags;
+    case ATTRIBUTE_META:
+        return d->n_meta;
+    case ATTRIBUTE_PORT:
+        return d->n_ports;
+    case ATTRIBUTE_CHECK:
+        return d->n_checks;
+    case ATTRIBUTE_ADDR:
+        return description_extra(d)->n_addresses;
+    default:
+        return attribute_table[id].member != 0 || (description_extra(d)->present & 1U << id) != 0;
+    }
+}
+
+void attribute_get(const struct description *d, enum attribute_id id, size_t i, struct attribute_item *out)
+{
+    out->key = NULL;
+    out->value = out->buffer;
+    if (id == ATTRIBUTE_TAG) {
+        out->value = d->more->tags[i];
+    } else if (id == ATTRIBUTE_META) {
+        out->key = d->more->meta[i].key;
+        out->value = d->more->meta[i].value;
+    } else if (id == ATTRIBUTE_PORT) {
+        out->key = d->more->ports[i].name;
+        strcpy(decimal_put(out->buffer, d->more->ports[i].number), d->more->ports[i].is_udp ? "/udp" : "/tcp");
+    } else if (id == ATTRIBUTE_CHECK) {
+        out->value = d->more->checks[i].text;
+    } else if (id == ATTRIBUTE_ADDR) {
+        out->key = description_extra(d)->addresses[i].region;
+        region_address_text(&description_extra(d)->addresses[i], out->buffer);
+    } else if (attribute_table[id].member != 0) {
+        *decimal_put(out->buffer, (uint16_t)attribute_number(d, id)) = '\0';
+    } else {
+        out->value = attribute_text(d, id);
+    }
+}
+
+void attribute_add(struct description_input *in, const struct attribute_lists *lists, enum attribute_id id,
+                   const char *key, const char *value)
+{
+    if (id == ATTRIBUTE_TAG) {
+        in->tags = lists->tags;
+        lists->tags[in->n_tags++] = value;
+    } else if (id == ATTRIBUTE_META) {
+        in->meta = lists->meta;
+        lists->meta[in->n_meta++] = (struct meta){key, value};
+    } else if (id == ATTRIBUTE_PORT) {
+        in->ports = lists->ports;
+        lists->ports[in->n_ports++] = (struct port_input){key, value};
+    } else if (id == ATTRIBUTE_CHECK) {
+        in->checks = lists->checks;
+        lists->checks[in->n_checks++] = value;
+    } else if (id == ATTRIBUTE_ADDR) {
+        in->region_addresses = lists->region_addresses;
+        lists->region_addresses[in->n_region_addresses++] = (struct region_input){key, value};
+    } else {
+        *(const char **)(void *)((char *)in + attribute_table[id].input) = value;
+    }
+}
+
+/* ── comparison ── */
+
+static bool is_same_attribute(const struct description *a, const struct description *b, enum attribute_id id)
+{
+    if (attribute_table[id].member != 0)
+        return attribute_number(a, id) == attribute_number(b, id);
+    if (a->more == NULL && b->more == NULL)
+        return true;
+    size_t n = attribute_count(a, id);
+    bool is_same = n == attribute_count(b, id);
+    for (size_t i = 0; is_same && i < n; i++) {
+        struct attribute_item x, y;
+        attribute_get(a, id, i, &x);
+        attribute_get(b, id, i, &y);
+        is_same = strcmp(x.value, y.value) == 0 && (x.key == NULL || strcmp(x.key, y.key) == 0);
+    }
+    return is_same;
+}
+
+bool description_is_same_but_lease(const struct description *a, const struct description *b)
+{
+    if (a == b)
+        return true;
+    ATTRIBUTE_FOREACH (id)
+        if (!is_same_attribute(a, b, id))
+            return false;
+    return description_is_same_place(a, b) && strcmp(a->id, b->id) == 0;
+}
+
+bool description_is_same(const struct description *a, const struct description *b)
+{
+    return a->lease_ms == b->lease_ms && description_is_same_but_lease(a, b);
+}
+
+bool description_is_same_place(const struct description *a, const struct description *b)
+{
+    return a->port == b->port && a->has_v4 == b->has_v4 && a->has_v6 == b->has_v6 && memcmp(a->v4, b->v4, 4) == 0 &&
+           (!a->has_v6 || memcmp(a->more->v6, b->more->v6, 16) == 0) && a->has_host == b->has_host &&
+           (!a->has_host || strcmp(a->more->host, b->more->host) == 0);
+}

@@ -1,0 +1,115 @@
+/* The attributes of an instance, defined once. The table drives REGISTER and its help, validation, comparison, LIST,
+ * the stores, the HTTP API, service files and the client. A new number, string or flag is one more row at its end.
+ * It takes memory only in the instances that set it. */
+#ifndef REGISTRY_ATTRIBUTE_H
+#define REGISTRY_ATTRIBUTE_H
+
+#include <stdbool.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include "base/err.h"
+#include "registry/address.h"
+
+/* ONE defines a single value, and MANY a repeatable one. The columns are:
+ *
+ *     the keyword of REGISTER, which also names the constant ATTRIBUTE_<keyword>
+ *     the name in LIST, JSON, service files and struct description_input
+ *     the usage in HELP REGISTER
+ *     the client's option, the placeholder for its value (NULL for a flag), and its help
+ *     further members of struct attribute */
+/* clang-format off */
+#define ATTRIBUTE_TABLE(ONE, MANY) \
+    ONE(WEIGHT, weight, "WEIGHT n", "weight", "N", "its share of the load, 1 to 65535 (1)", \
+        .type = ATTR_NUMBER, .min = 1, .max = 65535, .fallback = 1, .member = offsetof(struct description, weight)) \
+    ONE(PRIORITY, priority, "PRIORITY n", "priority", "N", "0 to 65535, the lowest is used first (0)", \
+        .type = ATTR_NUMBER, .max = 65535, .member = offsetof(struct description, priority)) \
+    MANY(TAG, tags, "TAG t", "tag", "TAG", "a tag; may be repeated", \
+        .type = ATTR_LIST, .stored_as = "tag", .is_listed_empty = true) \
+    MANY(META, meta, "META k v", "meta", "KEY=VALUE", "metadata; may be repeated", \
+        .type = ATTR_MAP, .stored_as = "meta", .separator = '=', .is_listed_empty = true) \
+    MANY(PORT, ports, "PORT name number[/udp]", "named-port", "NAME=N[/udp]", "a further port; may be repeated", \
+        .type = ATTR_MAP, .stored_as = "port", .separator = ' ', .is_listed_empty = true) \
+    MANY(CHECK, checks, "CHECK spec", "check", "SPEC", \
+        "a health check, as \"http://:8080/healthz interval=10s\"; may be repeated", \
+        .type = ATTR_LIST, .stored_as = "check") \
+    ONE(REGION, region, "REGION name", "region", "REGION", "where it runs: clients there are sent to it first", \
+        .type = ATTR_STRING, .validate = region_name_check, .is_folded = true) \
+    MANY(ADDR, region_addresses, "ADDR region address", "addr", "REGION=ADDRESS", \
+        "how clients of that region reach it, behind NAT; may be repeated", \
+        .type = ATTR_MAP, .stored_as = "addr", .separator = ' ')
+
+/* All options of REGISTER. ID, TTL and SESSION are parsed like attributes, but each interface treats them specially. */
+#define REGISTER_OPTIONS(ONE, MANY) \
+    ONE(ID, id, "ID id", "id", "ID", "the instance's id (made from address and port)", .type = ATTR_STRING) \
+    ONE(TTL, ttl, "TTL duration", "ttl", "DURATION", \
+        "the lease, as 30s (the server's default); 0: until deregistered", .type = ATTR_STRING) \
+    ATTRIBUTE_TABLE(ONE, MANY) \
+    ONE(SESSION, session, "SESSION", "session", NULL, "cut the lease short when the connection ends", .type = ATTR_FLAG)
+/* clang-format on */
+
+#define ATTRIBUTE_SKIP(...)
+#define ATTRIBUTE_ENUM(keyword, ...) ATTRIBUTE_##keyword,
+enum attribute_id { REGISTER_OPTIONS(ATTRIBUTE_ENUM, ATTRIBUTE_ENUM) N_REGISTER_OPTIONS };
+_Static_assert(N_REGISTER_OPTIONS <= 32, "sets of attributes are 32-bit masks");
+
+/* Iterates over the rows of ATTRIBUTE_TABLE. */
+#define ATTRIBUTE_FOREACH(id) for (enum attribute_id id = ATTRIBUTE_TTL + 1; id < ATTRIBUTE_SESSION; id++)
+
+#define ATTRIBUTE_FLAG_SET "yes" /* the text of a flag that is set */
+
+enum attribute_type { ATTR_NUMBER, ATTR_STRING, ATTR_FLAG, ATTR_LIST, ATTR_MAP };
+
+struct attribute {
+    const char *keyword, *name, *usage;
+    const char *stored_as;                            /* the first word of its lines in description_text.h */
+    int (*validate)(const char *text, struct err *e); /* for a string; NULL accepts 1 to `max` printable bytes */
+    enum attribute_type type;
+    uint32_t min, max, fallback; /* the range and the default of a number */
+    uint16_t input;              /* the offset of a single value in struct description_input */
+    uint16_t member; /* if not 0, the offset of a uint16_t in struct description, which has its own column in stores */
+    char separator;  /* between the key and the value of a map in description_text.h */
+    bool is_repeatable;
+    bool is_folded;       /* the string is normalized by label_fold */
+    bool is_listed_empty; /* LIST includes it even without items */
+};
+extern const struct attribute attribute_table[N_REGISTER_OPTIONS];
+
+struct description;
+struct description_input;
+
+/* Returns a single value without a `member` as text that `d` owns, or NULL if it is not set. */
+const char *attribute_text(const struct description *d, enum attribute_id id);
+/* Returns a number, or its default if it is not set. A flag is 0 or 1. */
+uint32_t attribute_number(const struct description *d, enum attribute_id id);
+
+/* One value of any attribute, as attribute_add accepts it. The strings point into the description or into `buffer`. */
+struct attribute_item {
+    const char *key; /* NULL unless the attribute is a map */
+    const char *value;
+    char buffer[HOST_NAME_LEN_MAX + 1];
+};
+/* Returns the number of items, which is 0 or 1 for a single value. */
+size_t attribute_count(const struct description *d, enum attribute_id id);
+/* `i` must be less than attribute_count. */
+void attribute_get(const struct description *d, enum attribute_id id, size_t i, struct attribute_item *out);
+
+/* Storage for the repeatable attributes of an input. The caller owns the arrays and must make them large enough. */
+struct attribute_lists {
+    const char **tags, **checks;
+    struct meta *meta;
+    struct port_input *ports;
+    struct region_input *region_addresses;
+};
+/* Sets a single value of `in` (`lists` may then be NULL) or appends an item. Neither copies nor validates strings. */
+void attribute_add(struct description_input *in, const struct attribute_lists *lists, enum attribute_id id,
+                   const char *key, const char *value);
+
+/* Returns a single value of `in`, or NULL if it is not set or the attribute is repeatable. */
+static inline const char *attribute_input(const struct description_input *in, enum attribute_id id)
+{
+    const void *value = (const char *)in + attribute_table[id].input;
+    return attribute_table[id].is_repeatable ? NULL : *(const char *const *)value;
+}
+
+#endif
