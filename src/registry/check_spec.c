@@ -1,12 +1,5 @@
-/* The parser of check specs. Bytes come from the network, so every word is validated and every refusal says what would
- * be right.
- *
- * The happy path: blanks are folded and the text is kept, the first word says what kind of check it is (a URL, `ttl`,
- * `script:NAME`), every further word is key=value from a table of options that says which kinds know it. Defaults come
- * last.
- *
- * What can go wrong: an unknown kind, key or value; a key given twice or to a kind that does not know it; a part too
- * long. */
+/* Defines the check types and options, and parses check specs. The first word selects a row of type_rows. Each further
+ * word is key=value and selects a row of option_rows. The input is untrusted. */
 #include "registry/check_spec.h"
 
 #include <stdio.h>
@@ -16,36 +9,62 @@
 #include "base/duration.h"
 #include "base/must.h"
 
-#define DEFAULT_INTERVAL_MS 10000
-#define DEFAULT_TIMEOUT_MS  2000
-#define TIMEOUT_MAX_MS      (10 * 60 * 1000)
-#define REMOVE_MAX_MS       (7 * 24 * 3600 * 1000)
+#define DEFAULT_TIMEOUT_MS 2000
 
-#define BIT(type) (1u << (type))
-#define URLS      (BIT(CHECK_HTTP) | BIT(CHECK_HTTPS) | BIT(CHECK_TCP) | BIT(CHECK_GRPC) | BIT(CHECK_GRPCS))
-#define PROBED    (URLS | BIT(CHECK_SCRIPT))
+enum trait { PROBED = 1 << 0, HTTP = 1 << 1, GRPC = 1 << 2, TLS = 1 << 3 };
 
-/* ── the words after the first: key=value ── */
+static const struct check_type_row {
+    const char *name;
+    const char *delimiter;  /* between the name and the target; "" if there is no target */
+    const char *path_usage; /* "" if the target has no path */
+    unsigned traits;
+} type_rows[] = {
+    [CHECK_HTTP] = {"http", "://", "[/path]", PROBED | HTTP},
+    [CHECK_HTTPS] = {"https", "://", "[/path]", PROBED | HTTP | TLS},
+    [CHECK_TCP] = {"tcp", "://", "", PROBED},
+    [CHECK_SCRIPT] = {"script", ":", "", PROBED},
+    [CHECK_TTL] = {"ttl", "", "", 0},
+    [CHECK_GRPC] = {"grpc", "://", "[/service]", PROBED | GRPC},
+    [CHECK_GRPCS] = {"grpcs", "://", "[/service]", PROBED | GRPC | TLS},
+};
+#define N_TYPES (sizeof(type_rows) / sizeof(type_rows[0]))
 
-enum option_key { KEY_INTERVAL, KEY_TIMEOUT, KEY_RISE, KEY_FALL, KEY_EXPECT, KEY_INSECURE, KEY_REMOVE, N_KEYS };
+#define MEMBER(name) offsetof(struct check_spec, name), sizeof(((struct check_spec *)NULL)->name)
 
 static const struct option_row {
     const char *key;
-    unsigned types; /* bits of the types that know it */
-    enum { VALUE_NUMBER, VALUE_DURATION, VALUE_YES } kind;
-    uint64_t min, max; /* ms of a duration */
-    const char *right; /* what would be right */
-} option_rows[N_KEYS] = {
-    [KEY_INTERVAL] = {"interval", PROBED, VALUE_DURATION, CHECK_INTERVAL_MIN_MS, CHECK_INTERVAL_MAX_MS,
-                      "a duration from 100ms to 24h"},
-    [KEY_TIMEOUT] = {"timeout", PROBED, VALUE_DURATION, 10, TIMEOUT_MAX_MS, "a duration from 10ms to 10m"},
-    [KEY_RISE] = {"rise", PROBED, VALUE_NUMBER, 1, 100, "a number from 1 to 100"},
-    [KEY_FALL] = {"fall", PROBED, VALUE_NUMBER, 1, 100, "a number from 1 to 100"},
-    [KEY_EXPECT] = {"expect", BIT(CHECK_HTTP) | BIT(CHECK_HTTPS), VALUE_NUMBER, 100, 599,
-                    "an HTTP status from 100 to 599"},
-    [KEY_INSECURE] = {"insecure", BIT(CHECK_HTTPS) | BIT(CHECK_GRPCS), VALUE_YES, 1, 1, "yes"},
-    [KEY_REMOVE] = {"remove", PROBED | BIT(CHECK_TTL), VALUE_DURATION, 1000, REMOVE_MAX_MS, "a duration from 1s to 7d"},
+    size_t offset, size; /* of a member: a string ("" by default), a bool, or an unsigned integer of up to 32 bits */
+    unsigned traits;     /* a type accepts the option if it has all of these */
+    enum { VALUE_NUMBER, VALUE_DURATION, VALUE_YES, VALUE_STRING } kind;
+    uint32_t min, max, fallback; /* milliseconds for a duration, bytes for a string */
+    const char *expected;
+} option_rows[] = {
+    {"interval", MEMBER(interval_ms), PROBED, VALUE_DURATION, CHECK_INTERVAL_MIN_MS, CHECK_INTERVAL_MAX_MS, 10000,
+     "a duration from 100ms to 24h"},
+    {"timeout", MEMBER(timeout_ms), PROBED, VALUE_DURATION, 10, 10 * 60 * 1000, 0, "a duration from 10ms to 10m"},
+    {"rise", MEMBER(rise), PROBED, VALUE_NUMBER, 1, 100, 2, "a number from 1 to 100"},
+    {"fall", MEMBER(fall), PROBED, VALUE_NUMBER, 1, 100, 3, "a number from 1 to 100"},
+    {"expect", MEMBER(expect), HTTP, VALUE_NUMBER, 100, 599, 0, "an HTTP status from 100 to 599"},
+    {"insecure", MEMBER(is_insecure), TLS, VALUE_YES, 1, 1, 0, "yes"},
+    {"remove", MEMBER(remove_ms), 0, VALUE_DURATION, 1000, 7 * 24 * 3600 * 1000, 0, "a duration from 1s to 7d"},
 };
+#define N_OPTIONS (sizeof(option_rows) / sizeof(option_rows[0]))
+
+static bool has_traits(enum check_type type, unsigned traits)
+{
+    return (type_rows[type].traits & traits) == traits;
+}
+
+/* A copy behind the strings that are in the room already. */
+static const char *keep(char **room, const char *from, size_t len)
+{
+    char *out = memcpy(*room, from, len);
+    out[len] = '\0';
+    *room += len + 1;
+    return out;
+}
+
+/* ── options ── */
 
 static bool parse_plain(const char *text, uint64_t *out)
 {
@@ -64,48 +83,56 @@ static bool parse_plain(const char *text, uint64_t *out)
 
 static bool parse_value(const struct option_row *row, const char *text, uint64_t *out)
 {
-    switch (row->kind) {
-    case VALUE_NUMBER:
+    if (row->kind == VALUE_NUMBER)
         return parse_plain(text, out);
-    case VALUE_DURATION:
+    if (row->kind == VALUE_DURATION)
         return duration_parse(text, out) == 0;
-    case VALUE_YES:
-        *out = 1;
-        return strcmp(text, "yes") == 0;
-    }
-    return false;
+    *out = row->kind == VALUE_STRING ? strlen(text) : strcmp(text, "yes") == 0;
+    return true;
 }
 
-/* "interval, timeout, rise": the keys that a type knows. */
-static void list_keys(enum check_type type, char *out, size_t size)
+static void set_option(struct check_spec *s, const struct option_row *row, uint32_t n, const char *string)
 {
-    size_t len = 0;
-    out[0] = '\0';
-    for (size_t i = 0; i < N_KEYS; i++)
-        if ((option_rows[i].types & BIT(type)) != 0)
-            len += (size_t)snprintf(out + len, size - len, "%s%s", len == 0 ? "" : ", ", option_rows[i].key);
-    must(len < size);
+    void *member = (char *)s + row->offset;
+    if (row->kind == VALUE_STRING)
+        *(const char **)member = string;
+    else if (row->size == sizeof(uint8_t))
+        *(uint8_t *)member = (uint8_t)n;
+    else if (row->size == sizeof(uint16_t))
+        *(uint16_t *)member = (uint16_t)n;
+    else
+        *(uint32_t *)member = n;
 }
 
-static int parse_option(enum check_type type, char *word, uint64_t values[N_KEYS], struct err *e)
+static int reject_option(enum check_type type, const char *word, struct err *e)
 {
-    char known[96];
+    char known[ERR_TEXT_MAX] = "";
+    for (size_t i = 0, len = 0; i < N_OPTIONS && len < sizeof(known); i++)
+        if (has_traits(type, option_rows[i].traits))
+            len += (size_t)snprintf(known + len, sizeof(known) - len, "%s%s", len == 0 ? "" : ", ", option_rows[i].key);
+    return err_set(e, ERR_BADARG, "check: \"%.32s\" is no option of %s checks; they know %s, each as key=value", word,
+                   check_type_name(type), known);
+}
+
+static int parse_option(char *word, bool seen[N_OPTIONS], char **room, struct check_spec *s, struct err *e)
+{
+    uint64_t n;
     char *value = strchr(word, '=');
     if (value != NULL)
         *value++ = '\0';
-    for (size_t i = 0; i < N_KEYS; i++) {
+    for (size_t i = 0; i < N_OPTIONS; i++) {
         const struct option_row *row = &option_rows[i];
-        if (value == NULL || strcmp(word, row->key) != 0 || (row->types & BIT(type)) == 0)
+        if (value == NULL || strcmp(word, row->key) != 0 || !has_traits(s->type, row->traits))
             continue;
-        if (values[i] != 0)
+        if (seen[i])
             return err_set(e, ERR_BADARG, "check: %s is given twice", row->key);
-        if (!parse_value(row, value, &values[i]) || values[i] < row->min || values[i] > row->max)
-            return err_set(e, ERR_BADARG, "check: %s=%.32s: %s is expected", row->key, value, row->right);
+        seen[i] = true;
+        if (!parse_value(row, value, &n) || n < row->min || n > row->max)
+            return err_set(e, ERR_BADARG, "check: %s=%.32s: %s is expected", row->key, value, row->expected);
+        set_option(s, row, (uint32_t)n, row->kind == VALUE_STRING ? keep(room, value, strlen(value)) : NULL);
         return 0;
     }
-    list_keys(type, known, sizeof(known));
-    return err_set(e, ERR_BADARG, "check: \"%.32s\" is no option of %s checks; they know %s, each as key=value", word,
-                   check_type_name(type), known);
+    return reject_option(s->type, word, e);
 }
 
 /* ── the first word ── */
@@ -119,15 +146,6 @@ static bool is_host_char(char c)
 static bool is_v6_char(char c)
 {
     return (c >= '0' && c <= '9') || (c >= 'a' && c <= 'f') || (c >= 'A' && c <= 'F') || c == ':' || c == '.';
-}
-
-/* A copy behind the strings that are in the room already. */
-static const char *keep(char **room, const char *from, size_t len)
-{
-    char *out = memcpy(*room, from, len);
-    out[len] = '\0';
-    *room += len + 1;
-    return out;
 }
 
 /* `at` stands behind "scheme://". Returns what follows the host, NULL if the host is wrong. */
@@ -169,22 +187,17 @@ static int parse_url(const char *word, const char *rest, char **room, struct che
         s->port = (uint16_t)port;
         at += len;
     }
-    static const char *const rests[] = {[CHECK_HTTP] = "[/path]",
-                                        [CHECK_HTTPS] = "[/path]",
-                                        [CHECK_TCP] = "",
-                                        [CHECK_GRPC] = "[/service]",
-                                        [CHECK_GRPCS] = "[/service]"};
-    bool is_grpc = s->type == CHECK_GRPC || s->type == CHECK_GRPCS;
-    if (*at != '\0' && (*at != '/' || s->type == CHECK_TCP))
-        return err_set(e, ERR_BADARG, "check \"%.128s\": %s://[host][:port]%s is expected", word,
-                       check_type_name(s->type), rests[s->type]);
+    const struct check_type_row *type = &type_rows[s->type];
+    if (*at != '\0' && (*at != '/' || type->path_usage[0] == '\0'))
+        return err_set(e, ERR_BADARG, "check \"%.128s\": %s://[host][:port]%s is expected", word, type->name,
+                       type->path_usage);
     if (strlen(at) >= CHECK_PATH_MAX)
         return err_set(e, ERR_LIMIT, "check \"%.64s...\": the path has more than %d bytes", word, CHECK_PATH_MAX - 1);
-    if (is_grpc && *at != '\0')
+    if (has_traits(s->type, GRPC) && *at != '\0')
         at++; /* a service is a name, not a path */
     if (*at != '\0')
         s->path = keep(room, at, strlen(at));
-    else if (s->type != CHECK_TCP && !is_grpc)
+    else if (has_traits(s->type, HTTP))
         s->path = "/";
     return 0;
 }
@@ -203,31 +216,18 @@ static int parse_script(const char *word, const char *name, char **room, struct 
     return 0;
 }
 
-static int parse_kind(const char *word, char **room, struct check_spec *s, struct err *e)
+static int parse_type(const char *word, char **room, struct check_spec *s, struct err *e)
 {
-    static const struct {
-        const char *prefix;
-        enum check_type type;
-    } kinds[] = {{"http://", CHECK_HTTP},
-                 {"https://", CHECK_HTTPS},
-                 {"tcp://", CHECK_TCP},
-                 {"grpc://", CHECK_GRPC},
-                 {"grpcs://", CHECK_GRPCS}};
-
-    if (strcmp(word, "ttl") == 0) {
-        s->type = CHECK_TTL;
-        return 0;
-    }
-    if (strncmp(word, "script:", 7) == 0) {
-        s->type = CHECK_SCRIPT;
-        return parse_script(word, word + 7, room, s, e);
-    }
-    for (size_t i = 0; i < sizeof(kinds) / sizeof(kinds[0]); i++) {
-        size_t len = strlen(kinds[i].prefix);
-        if (strncmp(word, kinds[i].prefix, len) != 0)
+    size_t len = strcspn(word, ":");
+    for (s->type = 0; s->type < N_TYPES; s->type++) {
+        const struct check_type_row *row = &type_rows[s->type];
+        if (strncmp(word, row->name, len) != 0 || row->name[len] != '\0')
             continue;
-        s->type = kinds[i].type;
-        return parse_url(word, word + len, room, s, e);
+        size_t skip = strlen(row->delimiter);
+        if (skip == 0 && word[len] == '\0')
+            return 0;
+        if (skip > 0 && strncmp(word + len, row->delimiter, skip) == 0)
+            return (s->type == CHECK_SCRIPT ? parse_script : parse_url)(word, word + len + skip, room, s, e);
     }
     return err_set(
         e, ERR_BADARG,
@@ -258,54 +258,48 @@ static int fold_text(const char *text, char out[CHECK_SPEC_TEXT_MAX], struct err
                              "check: http://..., tcp://..., grpc://..., script:NAME or \"ttl DURATION\" is expected");
 }
 
-static void set_values(struct check_spec *s, const uint64_t values[N_KEYS])
-{
-    s->interval_ms = (uint32_t)(values[KEY_INTERVAL] != 0 ? values[KEY_INTERVAL] : DEFAULT_INTERVAL_MS);
-    s->timeout_ms = (uint32_t)values[KEY_TIMEOUT];
-    if (s->timeout_ms == 0 && s->type != CHECK_SCRIPT)
-        s->timeout_ms = s->interval_ms < DEFAULT_TIMEOUT_MS ? s->interval_ms : DEFAULT_TIMEOUT_MS;
-    s->rise = (uint8_t)(values[KEY_RISE] != 0 ? values[KEY_RISE] : 2);
-    s->fall = (uint8_t)(values[KEY_FALL] != 0 ? values[KEY_FALL] : 3);
-    s->expect = (uint16_t)values[KEY_EXPECT];
-    s->is_insecure = values[KEY_INSECURE] != 0;
-    s->remove_ms = (uint32_t)values[KEY_REMOVE];
-}
-
 /* The second word of a ttl check: the silence that makes it critical. */
-static int parse_ttl(const char *word, uint64_t *ms, struct err *e)
+static int parse_ttl(const char *word, struct check_spec *s, struct err *e)
 {
-    if (word != NULL && duration_parse(word, ms) == 0 && *ms >= CHECK_INTERVAL_MIN_MS && *ms <= CHECK_INTERVAL_MAX_MS)
-        return 0;
-    return err_set(e, ERR_BADARG, "check \"ttl %.32s\": a duration from 100ms to 24h is expected after ttl",
-                   word != NULL ? word : "");
+    uint64_t ms;
+    if (word == NULL || duration_parse(word, &ms) != 0 || ms < CHECK_INTERVAL_MIN_MS || ms > CHECK_INTERVAL_MAX_MS)
+        return err_set(e, ERR_BADARG, "check \"ttl %.32s\": a duration from 100ms to 24h is expected after ttl",
+                       word != NULL ? word : "");
+    s->interval_ms = (uint32_t)ms;
+    return 0;
 }
 
-/* The text, and of its first word a host and a path (or a name) with their ends. */
+/* Counts the text, and copies of the parts of its first word. With a string option, any word may be copied. */
 size_t check_strings_room(const char *text)
 {
-    size_t len = strnlen(text, CHECK_SPEC_TEXT_MAX - 1);
-    size_t room = len + 1 + strcspn(text + strspn(text, " \t"), " \t") + 2;
+    size_t len = strnlen(text, CHECK_SPEC_TEXT_MAX - 1), copied = strcspn(text + strspn(text, " \t"), " \t");
+    for (size_t i = 0; i < N_OPTIONS; i++)
+        if (option_rows[i].kind == VALUE_STRING && strstr(text, option_rows[i].key) != NULL)
+            copied = len;
+    size_t room = len + 1 + copied + 2;
     return room < CHECK_STRINGS_MAX ? room : CHECK_STRINGS_MAX;
 }
 
 int check_spec_parse(const char *text, char *room, struct check_spec *out, struct err *e)
 {
     char folded[CHECK_SPEC_TEXT_MAX], *next = NULL;
-    uint64_t values[N_KEYS] = {0};
+    bool seen[N_OPTIONS] = {false};
     *out = (struct check_spec){.text = room, .host = "", .path = "", .script = ""};
+    for (size_t i = 0; i < N_OPTIONS; i++)
+        set_option(out, &option_rows[i], option_rows[i].fallback, "");
     int rc = fold_text(text, folded, e);
     if (rc != 0)
         return rc;
     out->text = keep(&room, folded, strlen(folded));
     const char *first = strtok_r(folded, " ", &next);
     must(first != NULL);
-    rc = parse_kind(first, &room, out, e);
+    rc = parse_type(first, &room, out, e);
     if (rc == 0 && out->type == CHECK_TTL)
-        rc = parse_ttl(strtok_r(NULL, " ", &next), &values[KEY_INTERVAL], e);
+        rc = parse_ttl(strtok_r(NULL, " ", &next), out, e);
     for (char *word; rc == 0 && (word = strtok_r(NULL, " ", &next)) != NULL;)
-        rc = parse_option(out->type, word, values, e);
-    if (rc == 0)
-        set_values(out, values);
+        rc = parse_option(word, seen, &room, out, e);
+    if (out->timeout_ms == 0 && out->type != CHECK_SCRIPT)
+        out->timeout_ms = out->interval_ms < DEFAULT_TIMEOUT_MS ? out->interval_ms : DEFAULT_TIMEOUT_MS;
     return rc;
 }
 
@@ -325,7 +319,6 @@ int check_spec_new(const char *text, struct check_spec **out, struct err *e)
 
 const char *check_type_name(enum check_type type)
 {
-    static const char *const names[] = {"http", "https", "tcp", "script", "ttl", "grpc", "grpcs"};
-    must((size_t)type < sizeof(names) / sizeof(names[0]));
-    return names[type];
+    must(type < N_TYPES);
+    return type_rows[type].name;
 }
