@@ -9,6 +9,8 @@ libdns_a_SOURCES = \
 	src/dns/proto.h \
 	src/dns/query.c \
 	src/dns/query.h \
+	src/dns/resolv_conf.c \
+	src/dns/resolv_conf.h \
 	src/dns/reverse.c \
 	src/dns/reverse.h \
 	src/dns/upstream.h \

@@ -8,12 +8,13 @@
 #include <ifaddrs.h>
 #include <net/if.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
 
 #include "base/hash.h"
+#include "dns/resolv_conf.h"
 
-#define DNS_PORT      53
 #define RESOLVED_FILE "/run/systemd/resolve/resolv.conf" /* whom systemd-resolved asks */
 
 /* The bytes of an address of either family; NULL: another family. */
@@ -60,33 +61,26 @@ uint64_t host_networks_digest(void)
     return host_networks(add_to_digest, &digest) == 0 ? digest : 0;
 }
 
-/* "192.0.2.53", "2001:db8::53", "fe80::1%eth0". */
-static bool server_parse(char *text, struct forward_server *out)
-{
-    *out = (struct forward_server){.port = DNS_PORT};
-    if (inet_pton(AF_INET, text, out->address) == 1)
-        return true;
-    char *scope = strchr(text, '%');
-    if (scope != NULL) {
-        *scope = '\0';
-        out->scope = if_nametoindex(scope + 1);
-    }
-    out->is_v6 = true;
-    return inet_pton(AF_INET6, text, out->address) == 1;
-}
-
+/* The default server of glibc, 127.0.0.1, is not applied, because it is usually this server. */
 static int read_name_servers(const char *path, struct forward_server *out, size_t cap)
 {
-    char line[512], text[INET6_ADDRSTRLEN + IF_NAMESIZE + 1];
-    int n = 0;
+    struct resolv_conf conf = {.n_servers = 0};
+    char *line = NULL;
+    size_t line_cap = 0, n;
     FILE *f = fopen(path, "re");
     if (f == NULL)
         return ERR_IO;
-    while ((size_t)n < cap && fgets(line, sizeof(line), f) != NULL)
-        n += sscanf(line, "nameserver%*[ \t]%62s", text) == 1 && server_parse(text, &out[n]);
-    bool is_read = !ferror(f);
+    while (getline(&line, &line_cap, f) >= 0)
+        resolv_conf_read_line(line, &conf);
+    bool is_read = feof(f) && !ferror(f);
+    free(line);
     fclose(f);
-    return is_read ? n : ERR_IO;
+    for (n = 0; n < cap && n < conf.n_servers; n++) {
+        const char *scope = strchr(conf.servers[n], '%');
+        out[n] = conf.addresses[n];
+        out[n].scope = scope != NULL ? if_nametoindex(scope + 1) : 0;
+    }
+    return is_read ? (int)n : ERR_IO;
 }
 
 /* 127.0.0.53, systemd-resolved's own address. */

@@ -21,6 +21,7 @@ fuzz_programs = \
 	tests/fuzz/fuzz_protocol \
 	tests/fuzz/fuzz_query \
 	tests/fuzz/fuzz_record \
+	tests/fuzz/fuzz_resolv_conf \
 	tests/fuzz/fuzz_service_file \
 	tests/fuzz/fuzz_zone
 
@@ -56,6 +57,9 @@ tests_fuzz_fuzz_query_LDADD = $(PURE_LIBS) $(FUZZ_ENGINE)
 
 tests_fuzz_fuzz_record_SOURCES = tests/fuzz/fuzz_record.c $(fuzz_main)
 tests_fuzz_fuzz_record_LDADD = $(PURE_LIBS) $(FUZZ_ENGINE)
+
+tests_fuzz_fuzz_resolv_conf_SOURCES = tests/fuzz/fuzz_resolv_conf.c $(fuzz_main)
+tests_fuzz_fuzz_resolv_conf_LDADD = $(PURE_LIBS) $(FUZZ_ENGINE)
 
 tests_fuzz_fuzz_service_file_SOURCES = tests/fuzz/fuzz_service_file.c $(fuzz_main)
 tests_fuzz_fuzz_service_file_LDADD = $(PURE_LIBS) $(FUZZ_ENGINE)

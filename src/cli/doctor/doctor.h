@@ -18,6 +18,7 @@
 #include "cli/doctor/dns_query.h"
 #include "cli/doctor/host_files.h"
 #include "dns/proto.h"
+#include "dns/resolv_conf.h"
 
 #define DOCTOR_NAME_MAX   256
 #define DOCTOR_PORT_MAX   8

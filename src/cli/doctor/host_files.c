@@ -1,5 +1,5 @@
-/* Both files by the rules of glibc: the last `search` holds, a module's answer goes on to the next one unless the list
- * says otherwise, and a module that does not answer for a name at all is "unavailable".
+/* Follows the rules of glibc: a failed lookup continues with the next module unless an action ends it, and a module
+ * that does not handle the name is "unavailable".
  *
  * nss-mdns asks the neighbours for names under .local. Its modules called `minimal` take only those of two labels, so
  * that web.service.local is left to DNS; the others take them all. */
@@ -7,69 +7,11 @@
 
 #include "cli/doctor/host_files.h"
 
-#include <arpa/inet.h>
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 #include <strings.h>
 
 #define BLANKS " \t\r"
-
-/* ── resolv.conf ── */
-
-static void add_server(struct resolv_conf *r, const char *text)
-{
-    char plain[RESOLV_ADDRESS_MAX];
-    unsigned char bytes[16];
-    snprintf(plain, sizeof(plain), "%.*s", (int)strcspn(text, "%"), text); /* fe80::1%eth0 */
-    if (inet_pton(AF_INET, plain, bytes) != 1 && inet_pton(AF_INET6, plain, bytes) != 1)
-        snprintf(r->invalid, sizeof(r->invalid), "%s", text);
-    else if (r->n_servers < RESOLV_SERVERS_MAX)
-        snprintf(r->servers[r->n_servers++], RESOLV_ADDRESS_MAX, "%s", text);
-}
-
-static void set_search(struct resolv_conf *r, char **rest)
-{
-    size_t len = 1;
-    strcpy(r->search, " ");
-    for (char *word; (word = strtok_r(NULL, BLANKS, rest)) != NULL && len + strlen(word) + 2 < sizeof(r->search);)
-        len += (size_t)sprintf(r->search + len, "%s ", word);
-}
-
-static void set_options(struct resolv_conf *r, char **rest)
-{
-    for (char *word; (word = strtok_r(NULL, BLANKS, rest)) != NULL;)
-        if (strncmp(word, "ndots:", 6) == 0)
-            r->ndots = (unsigned)strtoul(word + 6, NULL, 10);
-}
-
-void resolv_conf_read(char *text, struct resolv_conf *out)
-{
-    char *lines = NULL;
-    *out = (struct resolv_conf){.ndots = 1, .search = " "};
-    for (char *line = strtok_r(text, "\n", &lines); line != NULL; line = strtok_r(NULL, "\n", &lines)) {
-        char *rest = NULL;
-        if (line[0] == '#' || line[0] == ';') {
-            out->is_of_networkmanager |= strstr(line, "NetworkManager") != NULL;
-            continue;
-        }
-        const char *key = strtok_r(line, BLANKS, &rest);
-        if (key == NULL)
-            continue;
-        if (strcmp(key, "nameserver") == 0) {
-            const char *server = strtok_r(NULL, BLANKS, &rest);
-            add_server(out, server != NULL ? server : "");
-        } else if (strcmp(key, "search") == 0 || strcmp(key, "domain") == 0) {
-            set_search(out, &rest);
-        } else if (strcmp(key, "options") == 0) {
-            set_options(out, &rest);
-        }
-    }
-    if (out->n_servers == 0)
-        add_server(out, "127.0.0.1");
-}
-
-/* ── nsswitch.conf ── */
 
 enum status { SUCCESS, NOTFOUND, UNAVAIL };
 static const char *const status_names[] = {"SUCCESS", "NOTFOUND", "UNAVAIL"};

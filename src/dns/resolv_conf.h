@@ -1,0 +1,30 @@
+/* Parses resolv.conf(5). As in glibc, a keyword must start its line, the last `search` or `domain` applies, and
+ * invalid lines are ignored. Parsing accepts any input and never fails. The input is modified but not retained. */
+#ifndef DNS_RESOLV_CONF_H
+#define DNS_RESOLV_CONF_H
+
+#include <stdbool.h>
+#include <stddef.h>
+
+#include "dns/upstream.h"
+
+#define RESOLV_SERVERS_MAX  FORWARD_SERVERS_MAX /* further servers are ignored */
+#define RESOLV_SERVERS_USED 3                   /* glibc queries only the first three */
+#define RESOLV_ADDRESS_MAX  64
+
+struct resolv_conf {
+    char servers[RESOLV_SERVERS_MAX][RESOLV_ADDRESS_MAX]; /* as written, such as "fe80::1%eth0" */
+    struct forward_server addresses[RESOLV_SERVERS_MAX];  /* the same servers, parsed; the scope is 0 */
+    size_t n_servers;
+    char invalid[RESOLV_ADDRESS_MAX]; /* the last server that is not a valid address, or "" */
+    char search[1024];                /* domains enclosed in spaces: " corp.example service.local " */
+    unsigned ndots;
+    bool is_of_networkmanager; /* a comment mentions NetworkManager */
+};
+
+/* Parses a whole file and applies the defaults of glibc: ndots is 1, and the server is 127.0.0.1 if none is listed. */
+void resolv_conf_read(char *text, struct resolv_conf *out);
+/* Adds one line to `r`, which is initially zeroed. Applies no defaults. */
+void resolv_conf_read_line(char *line, struct resolv_conf *r);
+
+#endif
