@@ -73,18 +73,23 @@ static void write_reason(const ldns_pkt *p, struct buf *out)
     }
 }
 
+void message_status(const ldns_pkt *p, struct buf *reason, char rcode[MESSAGE_RCODE_MAX])
+{
+    name_rcode(p, rcode);
+    write_reason(p, reason);
+}
+
 int message_text(const uint8_t *wire, size_t len, struct buf *out, struct buf *reason, char rcode[MESSAGE_RCODE_MAX])
 {
     ldns_pkt *p = NULL;
     ldns_status status = ldns_wire2pkt(&p, wire, len);
     if (status != LDNS_STATUS_OK)
         return status == LDNS_STATUS_MEM_ERR ? ERR_NOMEM : ERR_BADARG;
-    name_rcode(p, rcode);
+    message_status(p, reason, rcode);
     write_head(p, rcode, out);
     if (ldns_pkt_edns(p))
         buf_printf(out, "\n;; OPT PSEUDOSECTION:\n; EDNS: version: %u, flags:%s; udp: %u\n", ldns_pkt_edns_version(p),
                    ldns_pkt_edns_do(p) ? " do" : "", ldns_pkt_edns_udp_size(p));
-    write_reason(p, reason);
     if (reason->len > 0)
         buf_printf(out, "; EDE: %s\n", buf_cstr(reason));
     write_section("QUESTION", ldns_pkt_question(p), out);

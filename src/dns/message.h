@@ -17,4 +17,8 @@ uint16_t message_type(const char *name);
 int message_text(const uint8_t *wire, size_t len, struct buf *out, struct buf *reason,
                  char rcode[MESSAGE_RCODE_MAX]) MUST_CHECK;
 
+struct ldns_struct_pkt;
+/* Writes `reason` and `rcode` as message_text does, for a message that ldns has already parsed. */
+void message_status(const struct ldns_struct_pkt *p, struct buf *reason, char rcode[MESSAGE_RCODE_MAX]);
+
 #endif

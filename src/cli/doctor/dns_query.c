@@ -1,11 +1,9 @@
-/* A resolver library would look at the host's configuration, which is what is in doubt; this asks just the server it is
- * told.
- *
- * What can go wrong: nobody listens (the kernel says so at once), a packet is lost (asked again), a firewall is silent.
- */
+/* ldns builds and parses the messages. Its resolver is not used, because it reports a closed UDP port as a timeout and
+ * does not return the cause of a network error. The doctor's advice depends on both. */
 #include "cli/doctor/dns_query.h"
 
 #include <errno.h>
+#include <ldns/ldns.h>
 #include <netdb.h>
 #include <poll.h>
 #include <stdio.h>
@@ -19,46 +17,53 @@
 #include "dns/name.h"
 #include "dns/wire.h"
 
-#define AGAIN_MS       1000
-#define OPTION_PADDING 12 /* RFC 7830 */
-#define FRAME_LEN      2  /* before a message over TCP: its length */
-#define TYPE_MAX       16
-#define VALUE_MAX      64
+#define AGAIN_MS          1000
+#define OPTION_PADDING    12 /* RFC 7830 */
+#define FRAME_LEN         2  /* before a message over TCP: its length */
+#define OPTION_HEADER_LEN 4U
 
 struct packet {
     uint8_t bytes[FRAME_LEN + DNS_UDP_MAX];
     size_t len;
 };
 
-static int write_question(const struct dns_query *q, uint16_t id, struct packet *out, struct err *e)
+/* Pads the query to `size` bytes, if that leaves room for the option. Returns false if memory runs out. */
+static bool pad_query(ldns_pkt *query, const struct dns_name *name, size_t size)
+{
+    size_t len = DNS_HEADER_LEN + name->len + 4U + DNS_OPT_LEN;
+    if (size <= len + OPTION_HEADER_LEN || size > DNS_UDP_MAX)
+        return true;
+    uint8_t option[DNS_UDP_MAX] = {0, OPTION_PADDING};
+    wire_put16(option + 2, (uint16_t)(size - len - OPTION_HEADER_LEN));
+    ldns_pkt_set_edns_data(query, ldns_rdf_new_frm_data(LDNS_RDF_TYPE_UNKNOWN, size - len, option));
+    return ldns_pkt_edns_data(query) != NULL;
+}
+
+static int build_query(const struct dns_query *q, struct packet *out, struct err *e)
 {
     struct dns_name name;
     int rc = dns_name_parse(q->name, &name, e);
     if (rc != 0)
         return rc;
-    size_t bare = DNS_HEADER_LEN + name.len + 4U + DNS_OPT_LEN;
-    size_t padding = q->size > bare + 4 && q->size <= DNS_UDP_MAX ? q->size - bare - 4 : 0;
-    size_t len = padding > 0 ? q->size : bare;
-    struct wire_writer w = wire_writer(out->bytes, sizeof(out->bytes));
-    memset(out->bytes, 0, sizeof(out->bytes));
-    wire_write_u16(&w, (uint16_t)len);
-    const uint16_t header[] = {id, DNS_RD, 1, 0, 0, 1};
-    for (size_t i = 0; i < 6; i++)
-        wire_write_u16(&w, header[i]);
-    wire_write(&w, name.wire, name.len);
-    wire_write_u16(&w, q->type);
-    wire_write_u16(&w, q->class);
-    wire_write_u8(&w, 0);
-    wire_write_u16(&w, DNS_OPT);
-    wire_write_u16(&w, DNS_UDP_MAX);
-    wire_write_u32(&w, 0);
-    wire_write_u16(&w, (uint16_t)(padding > 0 ? padding + 4 : 0));
-    if (padding > 0) {
-        wire_write_u16(&w, OPTION_PADDING);
-        wire_write_u16(&w, (uint16_t)padding);
+    ldns_rdf *owner = ldns_dname_new_frm_data(name.len, name.wire);
+    ldns_pkt *query = owner != NULL ? ldns_pkt_query_new(owner, q->type, q->class, LDNS_RD) : NULL;
+    if (query == NULL) {
+        ldns_rdf_deep_free(owner);
+        return err_set(e, ERR_NOMEM, "%s", err_meaning(ERR_NOMEM));
     }
+    ldns_pkt_set_id(query, (uint16_t)clock_mono_ms());
+    ldns_pkt_set_edns_udp_size(query, DNS_UDP_MAX);
+    uint8_t *wire = NULL;
+    size_t len = 0;
+    if (pad_query(query, &name, q->size) && ldns_pkt2wire(&wire, query, &len) == LDNS_STATUS_OK)
+        memcpy(out->bytes + FRAME_LEN, wire, len);
+    else
+        rc = err_set(e, ERR_NOMEM, "%s", err_meaning(ERR_NOMEM));
+    wire_put16(out->bytes, (uint16_t)len);
     out->len = FRAME_LEN + len;
-    return 0;
+    free(wire);
+    ldns_pkt_free(query);
+    return rc;
 }
 
 static int open_udp(const struct dns_query *q, struct err *e)
@@ -163,62 +168,51 @@ static int ask_tcp(const struct dns_query *q, const struct packet *question, uin
 
 int dns_query(const struct dns_query *q, struct dns_response *out, struct err *e)
 {
-    struct packet question;
-    struct err why = {.code = 0};
-    int rc = write_question(q, (uint16_t)clock_mono_ms(), &question, e);
+    struct packet query;
+    struct err cause = {.code = 0}; /* keeps a retried timeout out of `e` */
+    uint8_t response[DNS_TCP_MAX];
+    int rc = build_query(q, &query, e);
     if (rc != 0)
         return rc;
-    uint8_t *answer = malloc(DNS_TCP_MAX);
-    if (answer == NULL)
-        return err_set(e, ERR_NOMEM, "%s", err_meaning(ERR_NOMEM));
-    int n = (q->is_tcp ? ask_tcp : ask_udp)(q, &question, answer, &why);
-    buf_init(&out->text, 0);
+    int n = (q->is_tcp ? ask_tcp : ask_udp)(q, &query, response, &cause);
+    if (n < 0)
+        return err_set(e, n, "%s", cause.text);
+    out->len = (size_t)n;
+    ldns_status status = ldns_wire2pkt(&out->packet, response, out->len);
+    if (status != LDNS_STATUS_OK)
+        return err_set(e, status == LDNS_STATUS_MEM_ERR ? ERR_NOMEM : ERR_BADARG, "its answer is no DNS message");
     buf_init(&out->reason, 0);
-    if (n >= 0) {
-        out->len = (size_t)n;
-        rc = message_text(answer, (size_t)n, &out->text, &out->reason, out->status);
-        (void)err_set(&why, rc, "its answer is no DNS message");
-    }
-    free(answer);
-    rc = n < 0 ? n : rc;
-    if (rc == 0)
-        return 0;
-    dns_response_fini(out);
-    return err_set(e, rc, "%s", why.text);
+    message_status(out->packet, &out->reason, out->status);
+    return 0;
 }
 
 void dns_response_fini(struct dns_response *r)
 {
-    buf_fini(&r->text);
+    ldns_pkt_free(r->packet);
     buf_fini(&r->reason);
 }
 
-/* "web.service.local. 5 IN A 10.0.0.5": the type and the word behind it. */
-static bool read_record(const char *line, char type[TYPE_MAX], char value[VALUE_MAX])
+char *dns_response_find(const struct dns_response *r, uint16_t type, uint16_t class)
 {
-    return sscanf(line, "%*s %*u IN %15s %63s", type, value) == 2;
+    const ldns_rr_list *answer = ldns_pkt_answer(r->packet);
+    for (size_t i = 0; i < ldns_rr_list_rr_count(answer); i++) {
+        const ldns_rr *rr = ldns_rr_list_rr(answer, i);
+        if (ldns_rr_get_type(rr) == type && ldns_rr_get_class(rr) == class && ldns_rr_rd_count(rr) > 0)
+            return ldns_rdf2str(ldns_rr_rdf(rr, 0));
+    }
+    return NULL;
 }
 
-static const char *next_line(const char *at)
+void dns_response_addresses(const struct dns_response *r, struct buf *out)
 {
-    at += strcspn(at, "\n");
-    return at + (*at == '\n');
-}
-
-bool dns_response_has(struct dns_response *r, const char *type)
-{
-    char found[TYPE_MAX], value[VALUE_MAX];
-    const char *at = strstr(buf_cstr(&r->text), ";; ANSWER SECTION:");
-    while (at != NULL && read_record(at = next_line(at), found, value))
-        if (strcmp(found, type) == 0)
-            return true;
-    return false;
-}
-
-void dns_response_addresses(struct dns_response *r, struct buf *out)
-{
-    char type[TYPE_MAX], value[VALUE_MAX];
-    for (const char *at = buf_cstr(&r->text); *at != '\0'; at = next_line(at))
-        if (read_record(at, type, value) && (strcmp(type, "A") == 0 || strcmp(type, "AAAA") == 0))
-            buf_printf(out, "%s\n", value);
+    ldns_rr_list *records = ldns_pkt_all_noquestion(r->packet);
+    for (size_t i = 0; i < ldns_rr_list_rr_count(records); i++) {
+        const ldns_rr *rr = ldns_rr_list_rr(records, i);
+        const ldns_rdf *address = ldns_rr_a_address(rr); /* NULL unless the type is A or AAAA */
+        char *text = address != NULL && ldns_rr_get_class(rr) == LDNS_RR_CLASS_IN ? ldns_rdf2str(address) : NULL;
+        if (text != NULL)
+            buf_printf(out, "%s\n", text);
+        free(text);
+    }
+    ldns_rr_list_deep_free(records);
 }

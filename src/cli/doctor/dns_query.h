@@ -21,7 +21,8 @@ struct dns_query {
 struct dns_response {
     char status[MESSAGE_RCODE_MAX]; /* "NXDOMAIN" */
     size_t len;                     /* of the packet */
-    struct buf text, reason;        /* as message_text writes them */
+    struct buf reason;              /* Extended DNS Errors, as message_status writes them */
+    struct ldns_struct_pkt *packet; /* owned */
 };
 
 /* Asks; by UDP once a second. `out` is to be freed if it returns 0. ERR_MORE: no answer in
@@ -29,9 +30,10 @@ struct dns_response {
  * ERR_NOMEM. */
 int dns_query(const struct dns_query *q, struct dns_response *out, struct err *e) MUST_CHECK;
 void dns_response_fini(struct dns_response *r);
-/* Is there a record of this type, "SOA", in the answer section? */
-bool dns_response_has(struct dns_response *r, const char *type);
+/* Returns the first RDATA field of the first matching record in the answer section, in presentation format. The caller
+ * frees it. Returns NULL if there is no such record or memory runs out. */
+char *dns_response_find(const struct dns_response *r, uint16_t type, uint16_t class);
 /* Appends the address of each A and AAAA record, in whatever section, and a line's end. */
-void dns_response_addresses(struct dns_response *r, struct buf *out);
+void dns_response_addresses(const struct dns_response *r, struct buf *out);
 
 #endif

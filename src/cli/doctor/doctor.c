@@ -211,7 +211,9 @@ bool doctor_knows_domain(const struct doctor *d, const char *address, struct err
     struct dns_response r;
     if (doctor_ask(d, (struct dns_query){.address = address, .name = d->domain, .type = DNS_SOA}, &r, why) != 0)
         return false;
-    bool knows = dns_response_has(&r, "SOA");
+    char *primary = dns_response_find(&r, DNS_SOA, DNS_IN);
+    bool knows = primary != NULL;
+    free(primary);
     char reason[DOCTOR_NAME_MAX];
     doctor_reason(&r, reason);
     if (!knows)
@@ -227,9 +229,10 @@ void doctor_find_program(const struct doctor *d, const char *address, char out[D
     out[0] = '\0';
     if (doctor_ask(d, q, &r, NULL) != 0)
         return;
-    const char *text = strstr(buf_cstr(&r.text), "TXT\t\"");
-    if (text != NULL)
-        snprintf(out, DOCTOR_NAME_MAX, "%.*s", (int)strcspn(text + 5, "\""), text + 5);
+    char *quoted = dns_response_find(&r, DNS_TXT, DNS_CH);
+    if (quoted != NULL)
+        snprintf(out, DOCTOR_NAME_MAX, "%.*s", (int)strcspn(quoted + 1, "\""), quoted + 1);
+    free(quoted);
     dns_response_fini(&r);
 }
 
