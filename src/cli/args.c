@@ -1,10 +1,12 @@
-/* Reads the command line by tables of options. The words that are none are collected at the front of argv, so that
- * options may stand anywhere. What can go wrong is said on stderr, with the nearest right option. */
+/* Parses the command line with getopt_long. Operands are collected at the front of argv, so options may appear
+ * anywhere. Errors are written to stderr, with the most similar valid option. */
 #include "cli/args.h"
 
+#include <getopt.h>
 #include <stdio.h>
 #include <string.h>
 
+#include "base/must.h"
 #include "base/nearest.h"
 
 const struct arg_row args_everywhere[] = {
@@ -23,20 +25,26 @@ void args_init(struct args *a, int argc, char **argv, const struct arg_row *own)
     *a = (struct args){.argc = argc, .argv = argv, .own = own, .words = argv, .dashes = -1};
 }
 
-static const struct arg_row *find_name(const struct arg_row *rows, const char *name, size_t len)
-{
-    for (; rows != NULL && rows->key != 0; rows++)
-        if (strlen(rows->name) == len && memcmp(rows->name, name, len) == 0)
-            return rows;
-    return NULL;
-}
+#define OPTIONS_MAX 64
+#define LONG_ONLY   256 /* an option without a letter is identified by this value plus its index */
+#define OPERAND     1   /* returned by getopt_long if the option string starts with '-' */
 
-static const struct arg_row *find_letter(const struct arg_row *rows, char letter)
+struct getopt_table {
+    const struct arg_row *rows[OPTIONS_MAX];
+    struct option options[OPTIONS_MAX + 1];
+    char letters[sizeof("-:") + 2 * OPTIONS_MAX];
+    int n;
+};
+
+static void add_rows(struct getopt_table *t, const struct arg_row *row)
 {
-    for (; rows != NULL && rows->key != 0; rows++)
-        if (rows->letter == letter)
-            return rows;
-    return NULL;
+    for (; row != NULL && row->key != 0; row++, t->n++) {
+        must(t->n < OPTIONS_MAX);
+        t->rows[t->n] = row;
+        t->options[t->n] = (struct option){row->name, row->value != NULL ? required_argument : no_argument, NULL,
+                                           row->letter != 0 ? row->letter : LONG_ONLY + t->n};
+        strcat(t->letters, (char[]){row->letter, row->value != NULL ? ':' : '\0', '\0'});
+    }
 }
 
 static const struct arg_row *fail_unknown(struct args *a, const char *word)
@@ -62,42 +70,50 @@ static const struct arg_row *fail_value(struct args *a, const struct arg_row *ro
     return NULL;
 }
 
-static const struct arg_row *take(struct args *a, char *word)
+/* getopt_long also accepts abbreviated names and grouped letters. They are rejected so that adding an option cannot
+ * change the meaning of an existing command line. */
+static bool is_exact(const struct arg_row *row, const char *word)
 {
-    bool is_long = word[1] == '-';
-    char *name = word + (is_long ? 2 : 1), *equals = is_long ? strchr(name, '=') : NULL;
-    size_t len = equals != NULL ? (size_t)(equals - name) : strlen(name);
-    const struct arg_row *row = is_long ? find_name(a->own, name, len) : find_letter(a->own, name[0]);
-    if (row == NULL)
-        row = is_long ? find_name(args_everywhere, name, len) : find_letter(args_everywhere, name[0]);
-    if (row == NULL || (!is_long && row->value == NULL && name[1] != '\0'))
+    return word[1] == '-' ? strcspn(word + 2, "=") == strlen(row->name) : row->value != NULL || word[2] == '\0';
+}
+
+/* `code` is the result of getopt_long for `word`. */
+static const struct arg_row *check_option(struct args *a, const struct getopt_table *t, int code, const char *word)
+{
+    bool is_error = code == '?' || code == ':';
+    int i = 0;
+    while (i < t->n && t->options[i].val != (is_error ? optopt : code))
+        i++;
+    if (i == t->n || !is_exact(t->rows[i], word))
         return fail_unknown(a, word);
-    a->value = equals != NULL ? equals + 1 : !is_long && name[1] != '\0' ? name + 1 : NULL;
-    if (row->value == NULL && a->value != NULL)
-        return fail_value(a, row, "takes no value");
-    if (row->value != NULL && a->value == NULL) {
-        if (a->at == a->argc)
-            return fail_value(a, row, "lacks its value, ");
-        a->value = a->argv[a->at++];
-    }
-    return row;
+    if (is_error)
+        return fail_value(a, t->rows[i], code == ':' ? "lacks its value, " : "takes no value");
+    a->value = optarg;
+    return t->rows[i];
 }
 
 const struct arg_row *args_next(struct args *a)
 {
-    while (a->at < a->argc && !a->failed) {
-        char *word = a->argv[a->at];
-        if (word[0] == '-' && word[1] != '\0' && a->dashes < 0) {
-            a->at++;
-            if (strcmp(word, "--") != 0)
-                return take(a, word);
-            a->dashes = a->n_words;
-            continue;
-        }
-        if (a->stops_at_word && a->dashes < 0)
+    struct getopt_table t = {.letters = "-:"}; /* '-' overrides POSIXLY_CORRECT, and ':' suppresses messages */
+    add_rows(&t, a->own);
+    add_rows(&t, args_everywhere);
+    while (a->at < a->argc && !a->failed && a->dashes < 0) {
+        /* getopt_long is restarted for each word, so that all state stays in `a`. */
+        char *word = a->argv[a->at], *next = a->at + 1 < a->argc ? a->argv[a->at + 1] : NULL;
+        char program[] = "rollcall", *argv[] = {program, word, next, NULL};
+        optind = 0;
+        int code = getopt_long(next != NULL ? 3 : 2, argv, t.letters, t.options, NULL);
+        if (code == OPERAND && a->stops_at_word)
             return NULL;
-        a->at++;
-        a->words[a->n_words++] = word;
+        a->at += optind - 1;
+        if (code == OPERAND)
+            a->words[a->n_words++] = word;
+        else if (code == -1)
+            a->dashes = a->n_words;
+        else
+            return check_option(a, &t, code, word);
     }
+    while (a->at < a->argc && !a->failed)
+        a->words[a->n_words++] = a->argv[a->at++];
     return NULL;
 }

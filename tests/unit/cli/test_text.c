@@ -5,6 +5,7 @@
 #include <stdint.h>
 
 #include <cmocka.h>
+#include <stdlib.h>
 #include <string.h>
 
 #include "cli/args.h"
@@ -161,6 +162,13 @@ static void options_stand_anywhere(void **state)
     assert_args((const char *const[]){NULL}, false, ":");
 }
 
+static void posixly_correct_has_no_effect(void **state)
+{
+    assert_int_equal(setenv("POSIXLY_CORRECT", "1", 1), 0);
+    assert_args((const char *const[]){"web", "--id", "-1", "-i", "--", "-k", NULL}, false, "i=-1 i=-- k : web");
+    assert_int_equal(unsetenv("POSIXLY_CORRECT"), 0);
+}
+
 static void wrong_options_fail(void **state)
 {
     assert_args((const char *const[]){"--kep", NULL}, false, "failed");
@@ -169,6 +177,10 @@ static void wrong_options_fail(void **state)
     assert_args((const char *const[]){"--keep=1", NULL}, false, "failed");
     assert_args((const char *const[]){"-kk", NULL}, false, "failed");
     assert_args((const char *const[]){"-x", NULL}, false, "failed");
+    assert_args((const char *const[]){"--kee", NULL}, false, "failed");
+    assert_args((const char *const[]){"--i=x", NULL}, false, "failed");
+    assert_args((const char *const[]){"-1", NULL}, false, "failed");
+    assert_args((const char *const[]){"-:", NULL}, false, "failed");
 }
 
 static void a_registration_becomes_a_register(void **state)
@@ -203,6 +215,7 @@ int main(void)
         cmocka_unit_test(each_address_has_its_port),
         cmocka_unit_test(fields_become_an_object),
         cmocka_unit_test(options_stand_anywhere),
+        cmocka_unit_test(posixly_correct_has_no_effect),
         cmocka_unit_test(wrong_options_fail),
         cmocka_unit_test(a_registration_becomes_a_register),
     };
