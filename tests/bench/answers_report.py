@@ -87,7 +87,8 @@ def bars(bench):
     add(f"SRV x 10, {services}", ("srv10k", "rollcalld"), ("srv1", "rollcalld"), 1.15)
     for key, (_, quiet) in CHANGING.items():
         add(f"worker's CPU, {quiet}, changes to quiet", (key, "rollcalld"), (quiet, "rollcalld"), 1.10, "worker")
-    add("A x 10 of the client's region, to those of a server without regions", ("regions", "rollcalld"), ("a1", "rollcalld"), 1.10)
+    add("A x 10 of the client's region, to those of a server without regions", ("regions", "rollcalld"),
+        ("a1", "rollcalld"), 1.10)
     add(f"{bench.args.large * 11:,} names to those of one service", ("many", "million"), ("few", "million"), 1.5)
     return found.text()
 
@@ -100,8 +101,9 @@ def versions():
 def text(bench):
     args, parts = bench.args, []
     parts.append(f"Peers: {versions()}. {args.pairs} rounds of {args.seconds} s a slice, {args.window} questions on "
-                 "their way from 8 ports, EDNS; medians with quartiles. Server and its helpers on one core, generator on "
-                 "another. Busy: CPU time of the server over time passed. Ratios are of two slices of one round."
+                 "their way from 8 ports, EDNS; medians with quartiles. Server and its helpers on one core, "
+                 "generator on another. Busy: CPU time of the server over time passed. Ratios are of two slices of one "
+                 "round."
                  + (f" {Gdnsd.name} {Gdnsd.note}: its SRV answers are smaller." if "gdnsd" in bench.servers else ""))
     parts += bench.skipped
     for key, (what, _, _) in PLAIN.items():

@@ -86,17 +86,17 @@ def text(seen):
     bars.at_most("checks left out", grown["probes_skipped"], 0, "{:.0f}")
     bars.at_most("CPU, in cores", seen["cpu"], 0.5)
     return "\n\n".join([
-        f"{seen['count']:,} instances with an http check every {seen['interval']} s, each at an address of its own that "
-        f"keeps connections open; {seen['seconds']:.0f} s, after the first check of each. The server has one core, the "
-        "targets another.",
+        f"{seen['count']:,} instances with an http check every {seen['interval']} s, each at an address of its own "
+        f"that keeps connections open; {seen['seconds']:.0f} s, after the first check of each. The server has one "
+        "core, the targets another.",
         report.table(("started", "of a nominal", *(f"later than {ms} ms" for ms in seen["steps"]), "latest since start",
                       "left out", "server's CPU", "CPU per check"),
                      [(f"{started:,}", f"{each:,.0f}", *late, f"{seen['state']['probes_late_max_ms']} ms",
                        grown["probes_skipped"], f"{seen['cpu'] * 100:.1f} % of a core",
                        f"{seen['cpu'] * seen['seconds'] * 1e6 / started:.1f} µs")]),
         f"Passing at the end: {seen['state']['state_passing']:,}, critical: {seen['state']['state_critical']}. The "
-        f"targets saw {seen['requests']:,} requests for {seen['total']:,} checks, on {seen['connections']:,} connections.",
-        "### Bars of the checks", bars.text()])
+        f"targets saw {seen['requests']:,} requests for {seen['total']:,} checks, on {seen['connections']:,} "
+        "connections.", "### Bars of the checks", bars.text()])
 
 
 def run(args, folder, progress):

@@ -1,6 +1,6 @@
-"""Three members of etcd and three nodes on this machine, beside what etcd does by itself: how soon a registration is visible at
-another node, how many a second, what renewals cost etcd, how long the instances of a dead node are without an owner, and what
-a start costs.
+"""Three members of etcd and three nodes on this machine, beside what etcd does by itself: how soon a registration is
+visible at another node, how many a second, what renewals cost etcd, how long the instances of a dead node are without
+an owner, and what a start costs.
 
 Seven processes and the load share two cores, so times are compared only with those of etcd in the same seconds."""
 
@@ -59,8 +59,9 @@ class Bench:
         self.nodes, self.generators, self.rates, self.ratios = [], [], {"etcd": [], "nodes": []}, []
         self.ways, self.starts = [], []
         if tools.find("etcd") is None:
-            raise machine.Failure("cluster needs etcd (Debian packages etcd-server and etcd-client; ROLLCALL_TEST_TOOLS may name a "
-                                  "folder where they are unpacked, because to install them starts a member)")
+            raise machine.Failure("cluster needs etcd (Debian packages etcd-server and etcd-client; "
+                                  "ROLLCALL_TEST_TOOLS may name a folder where they are unpacked, because to install "
+                                  "them starts a member)")
         self.etcd = Etcd(NODES, syncs=True)
 
     def close(self):
@@ -97,8 +98,8 @@ class Bench:
         a, b = random.sample(range(NODES), 2)
         count = max(5, int(self.args.seconds * WAYS_PER_S))
         self.progress.step("cluster: from one node to another", 2 * self.args.seconds)
-        self.ways.append(self.tool("visible", count, PAUSE_US, self.etcd.members[a].endpoint, self.etcd.members[b].endpoint,
-                                   self.nodes[a].registry, self.nodes[b].registry))
+        self.ways.append(self.tool("visible", count, PAUSE_US, self.etcd.members[a].endpoint,
+                                   self.etcd.members[b].endpoint, self.nodes[a].registry, self.nodes[b].registry))
 
     # ── how many a second ──
 
@@ -107,7 +108,8 @@ class Bench:
         share = self.share
         self.progress.step("cluster: registrations", share * NODES / 6000)
         before = time.monotonic()
-        seen = [finish(p) for p in self.load_all("register", lambda n: self.first(number, n), lambda n: share, 0, 0, "TTL", LEASE)]
+        seen = [finish(p) for p in self.load_all("register", lambda n: self.first(number, n), lambda n: share, 0, 0,
+                                                 "TTL", LEASE)]
         took = time.monotonic() - before
         self.rates["nodes"].append(sum(s["requests"] for s in seen) / max(s["seconds"] for s in seen))
         bare = self.tool("batch", max(0.2, took), *(m.endpoint for m in self.etcd.members))
@@ -119,7 +121,8 @@ class Bench:
         """At all nodes, for all instances: most belong to another one than is asked."""
         self.progress.step("cluster: renewals", 5 * self.args.seconds)
         before, begin = self.etcd.revision(), time.monotonic()
-        seen = [finish(p) for p in self.load_all("renew", lambda n: 0, lambda n: self.registered(), RENEWALS_PER_S, 5 * self.args.seconds)]
+        seen = [finish(p) for p in self.load_all("renew", lambda n: 0, lambda n: self.registered(), RENEWALS_PER_S,
+                                                 5 * self.args.seconds)]
         self.writes_per_s = (self.etcd.revision() - before) / (time.monotonic() - begin)
         self.renewed_per_s = sum(s["requests"] / s["seconds"] for s in seen)
         self.passed = sum(int(node.info()["cluster_passed"]) for node in self.nodes)
@@ -130,8 +133,8 @@ class Bench:
     # ── a node dies ──
 
     def adoption(self):
-        """The last node is killed, the owner of a third of all. What it registered in the last round is renewed all the time at the
-        others, which are asked for it all the time."""
+        """The last node is killed, the owner of a third of all. What it registered in the last round is renewed all the
+        time at the others, which are asked for it all the time."""
         dying, others = self.nodes[-1], self.nodes[:-1]
         self.progress.step("cluster: a node dies", 20)
         self.adopted = dying.owned()[f"node-{dying.number}"]
@@ -143,7 +146,8 @@ class Bench:
         self.generators += generators
         for generator, node in zip(generators, others):
             generator.warm(node)
-        renewing = [load(self.args.build, node.registry, "renew", first, self.share, RENEWALS_PER_S / 2, 3600) for node in others]
+        renewing = [load(self.args.build, node.registry, "renew", first, self.share, RENEWALS_PER_S / 2, 3600)
+                    for node in others]
         try:
             self.kill_and_ask(dying, list(zip(generators, others)))
         finally:
@@ -163,7 +167,8 @@ class Bench:
             if all(node.owned().get(f"node-{dying.number}", 0) == 0 for _, node in pairs):
                 break
             if time.monotonic() - begin > 120:
-                raise machine.Failure(f"the instances of a dead node are not adopted after 120 s: {pairs[0][1].owned()}")
+                raise machine.Failure("the instances of a dead node are not adopted after 120 s: "
+                                      f"{pairs[0][1].owned()}")
         self.adoption_s = time.monotonic() - begin
 
     # ── a start ──
@@ -194,7 +199,8 @@ class Bench:
 
 
 def text(bench):
-    ways = {(who, what): [w[who][what] / 1000 for w in bench.ways] for who in ("etcd", "registry") for what in ("p50", "p99")}
+    ways = {(who, what): [w[who][what] / 1000 for w in bench.ways] for who in ("etcd", "registry")
+            for what in ("p50", "p99")}
     rates = bench.rates
     ratios = [a / b for a, b in zip(rates["nodes"], rates["etcd"])]
     bars = report.Bars()
@@ -203,15 +209,18 @@ def text(bench):
     bars.at_most("the same, p99, ms", median(ways["registry", "p99"]), 2 * median(ways["etcd", "p99"]), "{:.2f}")
     bars.at_least("registrations to puts of a bare batching client", median(ratios), 0.5)
     bars.at_most("writes of etcd a second while all is renewed", bench.writes_per_s, 0, "{:.2f}")
-    bars.at_most(f"seconds until {bench.adopted:,} instances of a dead node have another owner", bench.adoption_s, SESSION_S + ADOPTION_S,
-                 "{:.1f}")
+    bars.at_most(f"seconds until {bench.adopted:,} instances of a dead node have another owner", bench.adoption_s,
+                 SESSION_S + ADOPTION_S, "{:.1f}")
     bars.at_most("answers meanwhile without one of them, or missing", bench.wrong, 0, "{:.0f}")
-    bars.at_most(f"CPU seconds from exec to the first answer, {bench.registered():,} instances", median(bench.starts), START_CPU_S)
+    bars.at_most(f"CPU seconds from exec to the first answer, {bench.registered():,} instances", median(bench.starts),
+                 START_CPU_S)
     return "\n\n".join([
-        f"etcd {etcd_version()}, {NODES} members and {NODES} nodes on loopback, {bench.args.pairs} rounds; medians, with quartiles.",
+        f"etcd {etcd_version()}, {NODES} members and {NODES} nodes on loopback, {bench.args.pairs} rounds; medians, "
+        "with quartiles.",
         report.table(("from a write until another one has it, ms", "p50", "p99"),
                      [(what, *(report.spread(ways[who, p]) for p in ("p50", "p99")))
-                      for who, what in (("etcd", "etcd: put until watched"), ("registry", "REGISTER until WATCH tells"))]),
+                      for who, what in (("etcd", "etcd: put until watched"),
+                                        ("registry", "REGISTER until WATCH tells"))]),
         report.table(("writes", "per second"),
                      [("registrations at three nodes", report.spread(rates["nodes"], "{:,.0f}")),
                       ("puts, 100 in a transaction, at three members", report.spread(rates["etcd"], "{:,.0f}"))]),

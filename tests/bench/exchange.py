@@ -1,5 +1,5 @@
-"""What others write to etcd, until DNS answers for it, beside a bare watch in the same seconds; what it costs to read all of it at a
-start, and to write our instances there."""
+"""What others write to etcd, until DNS answers for it, beside a bare watch in the same seconds; what it costs to read
+all of it at a start, and to write our instances there."""
 
 import contextlib
 import os
@@ -22,7 +22,8 @@ WAYS_PER_S = 60   # of each kind, about
 FOUND_MS = 5
 LOAD_S = 1        # of CPU, for a start that imports 50,000 instances
 IMPORT = "plain:/bench"
-KINDS = {"a server that is alone": {"store.type": "memory"}, "a node of a cluster": {"store.type": "etcd", "etcd.node": "bench"}}
+KINDS = {"a server that is alone": {"store.type": "memory"},
+         "a node of a cluster": {"store.type": "etcd", "etcd.node": "bench"}}
 
 
 class Bench:
@@ -41,21 +42,24 @@ class Bench:
         self.etcd.clean()
 
     def start(self, kind, **options):
-        self.servers[kind] = server = servers.Rollcalld(self.args.build, {"etcd.endpoints": self.etcd.endpoints, **options})
+        self.servers[kind] = server = servers.Rollcalld(self.args.build,
+                                                        {"etcd.endpoints": self.etcd.endpoints, **options})
         machine.spread(server.pid)
         return server
 
     def found(self, kind):
         self.progress.step("exchange: from a key to DNS", self.args.seconds)
         count = max(5, int(self.args.seconds * WAYS_PER_S))
-        self.ways[kind].append(machine.run_json([os.path.join(self.args.build, "tests/bench/beside_etcd"), "found", str(count),
-                                                 str(PAUSE_US), self.etcd.endpoints, str(self.servers[kind].port)]))
+        self.ways[kind].append(machine.run_json([os.path.join(self.args.build, "tests/bench/beside_etcd"), "found",
+                                                 str(count), str(PAUSE_US), self.etcd.endpoints,
+                                                 str(self.servers[kind].port)]))
 
     def load(self):
         """A start is over when all is read."""
         count = self.args.services * names.PER_SERVICE
         self.progress.step("exchange: import at a start", 5)
-        machine.run_json([os.path.join(self.args.build, "tests/bench/beside_etcd"), "fill", str(count), self.etcd.endpoints])
+        machine.run_json([os.path.join(self.args.build, "tests/bench/beside_etcd"), "fill", str(count),
+                          self.etcd.endpoints])
         for _ in range(self.args.pairs):
             server = self.start("load", **{"etcd.import": IMPORT, "store.type": "memory"})
             self.loads.append(machine.process_seconds(server.pid))
@@ -71,7 +75,8 @@ class Bench:
         begin = time.monotonic()
         finish(load(self.args.build, server.registry, "register", 0, count, 0, 0, "TTL", "10m"))
         registered, cpu = time.monotonic(), machine.process_seconds(server.pid)
-        servers.wait_for("the export", lambda: server.info()["export_keys"] == str(count) and server.info()["export_due"] == "0", 120)
+        servers.wait_for("the export", lambda: server.info()["export_keys"] == str(count)
+                         and server.info()["export_due"] == "0", 120)
         self.export_s, self.register_s = time.monotonic() - begin, registered - begin
         self.export_cpu_s = machine.process_seconds(server.pid) - cpu
 
@@ -94,15 +99,16 @@ def text(bench):
         ms = {(who, what): [w[who][what] / 1000 for w in ways] for who in ("etcd", "dns") for what in ("p50", "p99")}
         rows += [(f"{what}{kind}", *(report.spread(ms[who, p]) for p in ("p50", "p99")))
                  for who, what in (("etcd", "until watched, beside "), ("dns", "until answered by "))]
-        bars.at_most(f"put until DNS answers, {kind}, p50, ms", median(ms["dns", "p50"]), median(ms["etcd", "p50"]) + FOUND_MS, "{:.2f}")
+        bars.at_most(f"put until DNS answers, {kind}, p50, ms", median(ms["dns", "p50"]),
+                     median(ms["etcd", "p50"]) + FOUND_MS, "{:.2f}")
     count = bench.args.services * names.PER_SERVICE
     bars.at_most(f"a start that imports {count:,} instances, s of CPU", median(bench.loads), LOAD_S, "{:.2f}")
     return "\n\n".join([
-        f"One member of etcd, {bench.args.pairs} rounds; medians, with quartiles. Each key is a service of its own, asked for since before "
-        "it was written.",
+        f"One member of etcd, {bench.args.pairs} rounds; medians, with quartiles. Each key is a service of its own, "
+        "asked for since before it was written.",
         report.table(("from a put, ms", "p50", "p99"), rows),
-        f"{count:,} instances are in etcd {bench.export_s:.1f} s after the first one began to register, which took them "
-        f"{bench.register_s:.1f} s; {bench.export_cpu_s:.2f} s of CPU after that.",
+        f"{count:,} instances are in etcd {bench.export_s:.1f} s after the first one began to register, which took "
+        f"them {bench.register_s:.1f} s; {bench.export_cpu_s:.2f} s of CPU after that.",
         "### Bars of import and export", bars.text()])
 
 

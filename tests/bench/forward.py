@@ -1,5 +1,6 @@
-"""What a question outside the domains costs: CPU time of the server for an answer, for names that nobody has asked for before and
-for known ones, beside dnsmasq and unbound; and what a flood of them does to names of ours when all upstreams are dead.
+"""What a question outside the domains costs: CPU time of the server for an answer, for names that nobody has asked for
+before and for known ones, beside dnsmasq and unbound; and what a flood of them does to names of ours when all upstreams
+are dead.
 
 The upstream is in the generator's loop. Slices, rounds and ratios are as in answers.py."""
 
@@ -16,7 +17,8 @@ import servers
 from answers_report import faults, ratios
 
 TITLE = "Forwarding"
-DEFAULTS = {"pairs": 31, "seconds": 0.25, "services": 100}  # of ten instances: so many names of ours, and as many others
+# of ten instances: so many names of ours, and as many others
+DEFAULTS = {"pairs": 31, "seconds": 0.25, "services": 100}
 QUICK = {"pairs": 1, "seconds": 0.2, "services": 5}
 OUTSIDE = "outer.example"  # as long as names.DOMAIN
 KINDS = {"new": "asked for the first time", "known": "from the cache", "ours": "a name of ours"}
@@ -63,15 +65,16 @@ class Bench(answers.Bench):
     def register(self, upstream):
         server = self.keep(servers.Rollcalld(self.args.build, {"forward.upstreams": f"127.0.0.1:{upstream}",
                                                                "forward.timeout": f"{TIMEOUT_MS}ms"}))
-        servers.finish(servers.load(self.args.build, server.registry, "register", 0, self.args.services * names.PER_SERVICE, 0, 0,
-                                    "TTL", "24h"))
+        servers.finish(servers.load(self.args.build, server.registry, "register", 0,
+                                    self.args.services * names.PER_SERVICE, 0, 0, "TTL", "24h"))
         self.generators["ours"].warm(server)
         return server
 
     def slice(self, key, name, server, generator, *order):
         """One more in the results of (key, name)."""
         self.progress.step(f"{self.where}: {key}, {name}", self.args.seconds)
-        self.results.setdefault((key, name), []).append(self.measure(server, lambda: self.generators[generator].do(*order)))
+        self.results.setdefault((key, name),
+                                []).append(self.measure(server, lambda: self.generators[generator].do(*order)))
 
     def round(self, _):
         args = self.args
@@ -92,7 +95,8 @@ def costs(bench):
     for key, what in KINDS.items():
         for name in bench.servers:
             if slices := bench.results.get((key, name)):
-                rows.append((what, name, report.spread([s["us"] for s in slices]), f"{1e6 / median(s['us'] for s in slices):,.0f}",
+                rows.append((what, name, report.spread([s["us"] for s in slices]),
+                             f"{1e6 / median(s['us'] for s in slices):,.0f}",
                              f"{median(s['busy'] for s in slices) * 100:.0f} %", faults(slices)))
     return report.table(("question", "server", "CPU per answer, µs", "answers for each second on a core", "busy",
                          "unanswered or wrong"), rows)
@@ -121,8 +125,8 @@ def bars(bench):
     for name, what in DEAD.items():
         found.at_most(f"p99 of names of ours beside a flood of others, {what}, to alone",
                       median(ratios(bench, ("flood", name), ("alone", name), "p99")), 1.5)
-        found.at_most("the slowest failure of those others, ms", max(s["others"]["max"] for s in bench.results["flood", name]) / 1000,
-                      TIMEOUT_MS, "{:.0f}")
+        found.at_most("the slowest failure of those others, ms",
+                      max(s["others"]["max"] for s in bench.results["flood", name]) / 1000, TIMEOUT_MS, "{:.0f}")
     return found.text()
 
 
@@ -130,12 +134,12 @@ def text(bench):
     args = bench.args
     peers = [machine.version("dnsmasq", "--version"), machine.version("unbound", "-V")]
     return "\n\n".join([
-        f"Peers: {', '.join(filter(None, peers)) or 'none'}. {args.pairs} rounds of {args.seconds} s a slice, {args.window} questions on "
-        f"their way from 8 ports, EDNS, {args.services * names.PER_SERVICE:,} names with one address each; medians with quartiles. "
-        "The upstream is on the generator's core and answers at once.",
+        f"Peers: {', '.join(filter(None, peers)) or 'none'}. {args.pairs} rounds of {args.seconds} s a slice, "
+        f"{args.window} questions on their way from 8 ports, EDNS, {args.services * names.PER_SERVICE:,} names with "
+        "one address each; medians with quartiles. The upstream is on the generator's core and answers at once.",
         *bench.skipped, costs(bench),
-        f"### {OURS_PER_S:,} questions a second for names of ours, and {OTHERS_PER_S:,} for others, whose upstreams are dead",
-        f"`[forward] timeout` is {TIMEOUT_MS} ms.", flood(bench), "### Bars of forwarding", bars(bench)])
+        f"### {OURS_PER_S:,} questions a second for names of ours, and {OTHERS_PER_S:,} for others, whose upstreams "
+        "are dead", f"`[forward] timeout` is {TIMEOUT_MS} ms.", flood(bench), "### Bars of forwarding", bars(bench)])
 
 
 def run(args, folder, progress):

@@ -73,8 +73,8 @@ def process_seconds(pid):
 
 
 def worker_seconds(before, after, pid):
-    """CPU time, between two cpu_by_thread(), of the busiest thread beside the first, which is rollcalld's control thread.
-    The server has one worker here."""
+    """CPU time, between two cpu_by_thread(), of the busiest thread beside the first, which is rollcalld's control
+    thread. The server has one worker here."""
     return max((t - before.get(tid, 0.0) for tid, t in after.items() if tid != pid), default=0.0)
 
 

@@ -33,7 +33,8 @@ def register(server, count, patience=60):
     with socket.create_connection(("127.0.0.1", server.registry), patience) as s, s.makefile("rb") as replies:
         for first in range(0, count, REGISTER_BATCH):
             batch = range(first, min(count, first + REGISTER_BATCH))
-            lines = (f"REGISTER web 10.{i >> 16 & 255}.{i >> 8 & 255}.{i & 255} 80 ID {i:012d} TTL 24h\r\n" for i in batch)
+            lines = (f"REGISTER web 10.{i >> 16 & 255}.{i >> 8 & 255}.{i & 255} 80 ID {i:012d} TTL 24h\r\n"
+                     for i in batch)
             s.sendall("".join(lines).encode())
             for _ in batch:
                 first = replies.readline()
@@ -70,8 +71,8 @@ class Bench:
 
     def benchmark(self, name, pipeline, requests):
         done = machine.start(["redis-benchmark", "-p", str(self.servers[name].port), "-c", str(CONNECTIONS), "-P",
-                              str(pipeline), "-n", str(requests), "-r", str(self.count), "--csv", *self.command(name)], machine.LOAD_CORE,
-                             stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
+                              str(pipeline), "-n", str(requests), "-r", str(self.count), "--csv", *self.command(name)],
+                             machine.LOAD_CORE, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
         try:
             out, errors = done.communicate(timeout=60)
         finally:
@@ -91,7 +92,8 @@ class Bench:
         return {"rate": float(line["rps"]), "us": cpu * 1e6 / requests, "p99": float(line["p99_latency_ms"])}
 
     def expect_renewals(self, name, requests):
-        """redis-benchmark counts errors as replies; the server knows better. Its last pipelines are always full ones."""
+        """redis-benchmark counts errors as replies; the server knows better. Its last pipelines are always full
+        ones."""
         if name == "rollcalld":
             seen = int(self.servers[name].info()["renews_total"])
             if not requests <= seen - self.renewed < requests + CONNECTIONS * max(PIPELINES):
@@ -125,8 +127,9 @@ def text(bench):
     args = bench.args
     parts = [f"Peer: {machine.version('redis-server', '--version') or 'none'}. redis-benchmark with {CONNECTIONS} "
              f"connections; {bench.count:,} instances and as many keys, at random; {args.pairs} rounds of about "
-             f"{args.seconds} s a slice, medians with quartiles; server on one core, client on another. Where the server's "
-             "CPU per request times the rate is well below one second, the client was the limit.", *bench.skipped]
+             f"{args.seconds} s a slice, medians with quartiles; server on one core, client on another. Where the "
+             "server's CPU per request times the rate is well below one second, the client was the limit.",
+             *bench.skipped]
     rows, bars = [], report.Bars()
     for pipeline in PIPELINES:
         ours = bench.results["rollcalld", pipeline]

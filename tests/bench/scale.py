@@ -106,8 +106,9 @@ class Bench:
     def renewals(self):
         rate = self.count * RENEW_SHARE
         counts = self.beside_load("renewals", self.load("renew", 0, self.count // 2, rate, self.args.seconds))
-        self.facts.append(("renewals", f"{counts['requests'] / counts['seconds']:,.0f}/s of {rate:,.0f}/s asked for; the "
-                           f"slowest waited {counts['longest_ms']:.0f} ms"))
+        self.facts.append(("renewals",
+                           f"{counts['requests'] / counts['seconds']:,.0f}/s of {rate:,.0f}/s asked for; the slowest "
+                           f"waited {counts['longest_ms']:.0f} ms"))
 
     def first_questions(self):
         """Names that nobody has asked for yet."""
@@ -180,8 +181,9 @@ def text(bench):
     bars = report.Bars()
     bars.at_most("memory of a leased instance, bytes", bench.weight, BYTES_PER_INSTANCE, "{:.0f}")
     return "\n\n".join([
-        f"{ASK_PER_S:,} questions a second on schedule, for {STAYING:,} services that stay, while something happens to the "
-        "others. Control thread and load on one core, worker and generator on the other. Times in µs, of one-second slices.",
+        f"{ASK_PER_S:,} questions a second on schedule, for {STAYING:,} services that stay, while something happens to "
+        "the others. Control thread and load on one core, worker and generator on the other. Times in µs, of "
+        "one-second slices.",
         report.table(("meanwhile", "seconds", "p50, median", "p99, median", "to the first row", "p99, worst second",
                       "longest", "unanswered or wrong", "control's CPU", "worker's CPU"), rows),
         report.table(("what", "seen"), bench.facts), "### Bars of the scale", bars.text()])

@@ -57,8 +57,8 @@ class Rollcalld(Server):
         command += ["-c", config] if config else []
         for key, value in wanted.items():
             command += ["-o", f"{key}={value}"]
-        self.process = machine.start([*command, "--ready-fd", str(write_end)], machine.SERVER_CORE, pass_fds=[write_end],
-                                     env={**os.environ, **ENVIRONMENT})
+        self.process = machine.start([*command, "--ready-fd", str(write_end)], machine.SERVER_CORE,
+                                     pass_fds=[write_end], env={**os.environ, **ENVIRONMENT})
         os.close(write_end)
         with os.fdopen(read_end) as f:
             line = f.readline()
@@ -143,8 +143,8 @@ class Knot(Server):
 
 
 class Dnsmasq(Server):
-    """Forwards to the port `upstream`. Its cache has the size that it has by default, 150 names: it looks through all of a full one
-    for each new name."""
+    """Forwards to the port `upstream`. Its cache has the size that it has by default, 150 names: it looks through all
+    of a full one for each new name."""
     name = "dnsmasq"
 
     @staticmethod
@@ -155,10 +155,12 @@ class Dnsmasq(Server):
         self.port = free_port()
         path = os.path.join(folder, "dnsmasq.conf")
         with open(path, "w", encoding="ascii") as f:
-            f.write(f"port={self.port}\nlisten-address=127.0.0.1\nbind-interfaces\nno-resolv\nno-hosts\nno-daemon\nuser=\n"
+            f.write(f"port={self.port}\nlisten-address=127.0.0.1\nbind-interfaces\nno-resolv\nno-hosts\nno-daemon\n"
+                    "user=\n"
                     f"pid-file=\nserver=127.0.0.1#{upstream}\ndns-forward-max=10000\nedns-packet-max=1232\n")
         tool = tools.Tool("dnsmasq")
-        self.process = machine.start([tool.program, "-C", path], machine.SERVER_CORE, env=tool.env, stderr=subprocess.DEVNULL)
+        self.process = machine.start([tool.program, "-C", path], machine.SERVER_CORE, env=tool.env,
+                                     stderr=subprocess.DEVNULL)
 
 
 class Unbound(Server):
@@ -175,7 +177,8 @@ class Unbound(Server):
         with open(path, "w", encoding="ascii") as f:
             f.write(f"server:\n  interface: 127.0.0.1@{self.port}\n  num-threads: 1\n  module-config: iterator\n"
                     f"  chroot: \"\"\n  username: \"\"\n  pidfile: \"\"\n  directory: {folder}\n  use-syslog: no\n"
-                    "  do-not-query-localhost: no\n  msg-cache-size: 8m\n  rrset-cache-size: 16m\n  num-queries-per-thread: 4096\n"
+                    "  do-not-query-localhost: no\n  msg-cache-size: 8m\n  rrset-cache-size: 16m\n"
+                    "  num-queries-per-thread: 4096\n"
                     f"  outgoing-range: 8192\nforward-zone:\n  name: .\n  forward-addr: 127.0.0.1@{upstream}\n"
                     "remote-control:\n  control-enable: no\n")
         tool = tools.Tool("unbound")
@@ -208,8 +211,8 @@ class Redis(Server):
 
 
 class Generator:
-    """tests/bench/generator on the load's core; `names_paths` are its lists of names. `gives_way`: it shares the core with
-    a server that needs little of it, and runs only while nobody else wants to. It spins all the same: a core that
+    """tests/bench/generator on the load's core; `names_paths` are its lists of names. `gives_way`: it shares the core
+    with a server that needs little of it, and runs only while nobody else wants to. It spins all the same: a core that
     sleeps between two questions takes long to wake up, on a virtual machine up to milliseconds."""
 
     def __init__(self, build, *names_paths, gives_way=False):
@@ -250,8 +253,8 @@ class Generator:
 
 def load(build, port, what, first, count, rate, seconds, *words, core=None, connections=1, window=8192):
     """Starts tests/bench/load; finish() waits for it."""
-    return machine.start([os.path.join(build, "tests/bench/load"), "-c", str(connections), "-w", str(window), str(port), what, str(first), str(count), str(rate),
-                          str(seconds), *map(str, words)],
+    return machine.start([os.path.join(build, "tests/bench/load"), "-c", str(connections), "-w", str(window), str(port),
+                          what, str(first), str(count), str(rate), str(seconds), *map(str, words)],
                          machine.LOAD_CORE if core is None else core, stdout=subprocess.PIPE, text=True)
 
 

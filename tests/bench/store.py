@@ -1,11 +1,11 @@
-"""The SQLite store: durable registrations beside what SQLite alone takes on the same disk, what they cost those who ask DNS
-meanwhile, and how a million instances start and lie in the file.
+"""The SQLite store: durable registrations beside what SQLite alone takes on the same disk, what they cost those who ask
+DNS meanwhile, and how a million instances start and lie in the file.
 
-In each round a new server takes registrations from 64 connections, each with one request on its way, and then renews them in
-the same way, which touches no disk: more than that two cores cannot do with one request each, whatever the store. Then the
-same with windows of 2 and 64; then SQLite alone writes the same rows, in groups of 64. The ratio of a round counts, and of
-all rounds the median. There the server's threads may use both cores, as they may wherever it runs; the load has one of them.
-For all else the server has one core and the load the other."""
+In each round a new server takes registrations from 64 connections, each with one request on its way, and then renews
+them in the same way, which touches no disk: more than that two cores cannot do with one request each, whatever the
+store. Then the same with windows of 2 and 64; then SQLite alone writes the same rows, in groups of 64. The ratio of a
+round counts, and of all rounds the median. There the server's threads may use both cores, as they may wherever it runs;
+the load has one of them. For all else the server has one core and the load the other."""
 
 import contextlib
 import os
@@ -122,8 +122,8 @@ class Bench:
             self.progress.step(f"{where}: questions", 3 * self.args.seconds)
             self.slice("quiet")
             first = 10000 * (1 + len(self.worker_us["beside"]))
-            writes = load(self.args.build, self.asked.registry, "replace", first, 10000, 0, self.args.seconds + 2 * ASIDE_S,
-                          "TTL", "24h", connections=CONNECTIONS, window=1)
+            writes = load(self.args.build, self.asked.registry, "replace", first, 10000, 0,
+                          self.args.seconds + 2 * ASIDE_S, "TTL", "24h", connections=CONNECTIONS, window=1)
             try:
                 time.sleep(ASIDE_S)
                 self.slice("beside")
@@ -180,9 +180,11 @@ class Bench:
 
 
 def cpu_of_all(pid):
-    """CPU seconds: the control thread, the store's, and the children of this process that have ended, such as a load."""
+    """CPU seconds: the control thread, the store's, and the children of this process that have ended, such as a
+    load."""
     ended = os.times()
-    return (machine.cpu_by_thread(pid)[pid], machine.thread_seconds(pid, "store"), ended.children_user + ended.children_system)
+    return (machine.cpu_by_thread(pid)[pid], machine.thread_seconds(pid, "store"),
+            ended.children_user + ended.children_system)
 
 
 def size_of(path):
@@ -207,10 +209,11 @@ def text(bench):
     ratios = {key: [a / b for a, b in zip(rates[key], rates["sqlite"])] for key in rates}
     cost = [b / q for q, b in zip(us["quiet"], us["beside"])]
     rows = [(f"{CONNECTIONS} connections, {window} on the way", report.spread(rates[key], "{:,.0f}"),
-             report.spread(ratios[key])) for key, window in (("plain", "one request each"), ("two", "two each"), ("pipelined", f"{GROUP} each"))]
+             report.spread(ratios[key]))
+            for key, window in (("plain", "one request each"), ("two", "two each"), ("pipelined", f"{GROUP} each"))]
     rows += [(f"SQLite alone, groups of {GROUP}", report.spread(rates["sqlite"], "{:,.0f}"), "1"),
-             ("for comparison, renewals, without any disk: one each on the way", report.spread(rates["renewals"], "{:,.0f}"),
-              report.spread(ratios["renewals"]))]
+             ("for comparison, renewals, without any disk: one each on the way",
+              report.spread(rates["renewals"], "{:,.0f}"), report.spread(ratios["renewals"]))]
     control, store, clients = (median(cost) * 1e6 for cost in zip(*bench.costs))
     starts = [(f"after {word}", report.spread(bench.starts[key]), report.spread(bench.ready[key]))
               for key, word in (("clean", "a clean end"), ("killed", "kill -9, with 1,000 changes since the start"))]
@@ -224,18 +227,19 @@ def text(bench):
                  max(median(s) for s in bench.starts.values()), START_CPU_S)
     bars.at_most("bytes of the file for an instance", bench.file_bytes, FILE_BYTES, "{:.0f}")
     return "\n\n".join([
-        f"{bench.args.pairs} rounds of {bench.count:,} registrations each, on {file_system(bench.folder)}; medians, with "
-        "quartiles. A registration counts when it is acknowledged, that is, on disk.",
+        f"{bench.args.pairs} rounds of {bench.count:,} registrations each, on {file_system(bench.folder)}; medians, "
+        "with quartiles. A registration counts when it is acknowledged, that is, on disk.",
         report.table(("registrations", "per second", "to SQLite alone"), rows),
-        f"CPU time of a registration of the first row: {control:.1f} µs of the control thread, {store:.1f} of the store's, {clients:.1f} "
-        f"of the clients. Two cores that never wait would take {2e6 / (control + store + clients):,.0f} a second.",
+        f"CPU time of a registration of the first row: {control:.1f} µs of the control thread, {store:.1f} of the "
+        f"store's, {clients:.1f} of the clients. Two cores that never wait would take "
+        f"{2e6 / (control + store + clients):,.0f} a second.",
         f"Questions meanwhile: {report.spread(us['quiet'])} µs of the worker for an answer when it is quiet, "
         f"{report.spread(us['beside'])} µs beside {median(bench.beside_rates):,.0f} durable changes per second from "
-        f"{CONNECTIONS} connections; {report.spread(cost, '{:.3f}')} to one.",
-        f"{bench.large_count:,} instances of {bench.args.large:,} services came by one connection, {bench.fill_rate:,.0f} a "
-        f"second. The file has {bench.file_bytes:.0f} bytes for each; its log had {bench.wal_bytes / 1e6:.0f} MB.",
-        report.table(("start", "CPU until the first answer, s", "time until then, s"), starts),
-        "### Bars of the store", bars.text()])
+        f"{CONNECTIONS} connections; {report.spread(cost, '{:.3f}')} to one.", f"{bench.large_count:,} instances of "
+        f"{bench.args.large:,} services came by one connection, {bench.fill_rate:,.0f} a second. The file has "
+        f"{bench.file_bytes:.0f} bytes for each; its log had {bench.wal_bytes / 1e6:.0f} MB.",
+        report.table(("start", "CPU until the first answer, s", "time until then, s"), starts), "### Bars of the store",
+        bars.text()])
 
 
 def run(args, folder, progress):

@@ -1,8 +1,8 @@
-"""The HTTP interface: registrations and reads beside what Consul 1.10 does on a machine with two cores, thousands of blocking queries
-and event streams on one service, and DNS queries beside them.
+"""The HTTP interface: registrations and reads beside what Consul 1.10 does on a machine with two cores, thousands of
+blocking queries and event streams on one service, and DNS queries beside them.
 
-The server has one core, the load the other. What counts is requests for each second that the server is on its core: that is
-what it does in a second when nobody else wants the core, and it holds on a machine that others use, too."""
+The server has one core, the load the other. What counts is requests for each second that the server is on its core:
+that is what it does in a second when nobody else wants the core, and it holds on a machine that others use, too."""
 
 import json
 import os
@@ -48,8 +48,9 @@ class Bench:
             self.open.pop().stop()
 
     def load(self, connections, seconds, *request):
-        return machine.start([f"{self.args.build}/tests/bench/http_load", "127.0.0.1", str(self.server.http), str(connections),
-                              str(seconds), *request], machine.LOAD_CORE, stdout=subprocess.PIPE, text=True)
+        return machine.start([f"{self.args.build}/tests/bench/http_load", "127.0.0.1", str(self.server.http),
+                              str(connections), str(seconds), *request], machine.LOAD_CORE, stdout=subprocess.PIPE,
+                             text=True)
 
     def measure(self, key, *request):
         before = machine.cpu_seconds(self.server.pid)
@@ -59,9 +60,11 @@ class Bench:
 
     def fill(self, server):
         for n in range(INSTANCES):
-            body = {"Name": "user_service", "ID": f"user_service-{n}", "Address": f"10.0.0.{n}", "Port": 80, "Tags": ["v1"],
+            body = {"Name": "user_service", "ID": f"user_service-{n}", "Address": f"10.0.0.{n}", "Port": 80,
+                    "Tags": ["v1"],
                     "Meta": {"version": "1.0"}, "Check": {"TTL": "1h", "Status": "passing"}}
-            request = urllib.request.Request(url(server, "/v1/agent/service/register"), json.dumps(body).encode(), method="PUT")
+            request = urllib.request.Request(url(server, "/v1/agent/service/register"), json.dumps(body).encode(),
+                                             method="PUT")
             urllib.request.urlopen(request, timeout=30).close()
 
     def watch(self):
@@ -150,7 +153,8 @@ def finish(load):
 
 def text(bench):
     n = bench.args.services
-    rows = [(key, report.spread(bench.rates[key], "{:,.0f}"), report.spread(bench.walls[key], "{:,.0f}"), f"{CONSUL[key]:,}")
+    rows = [(key, report.spread(bench.rates[key], "{:,.0f}"), report.spread(bench.walls[key], "{:,.0f}"),
+             f"{CONSUL[key]:,}")
             for key in ("registrations", "reads")]
     bars = report.Bars()
     for key in ("registrations", "reads"):
@@ -161,11 +165,12 @@ def text(bench):
     return "\n\n".join([
         f"Registrations in memory, and reads of a service with {INSTANCES} instances, over {CONNECTIONS} connections.",
         report.table(("", "for each second on a core", "per second, as it was", "Consul 1.10"), rows),
-        f"{n:,} blocking queries and {n:,} event streams on one service: {bench.bytes / 1024:.1f} KiB each; while nothing changes "
-        f"{bench.idle * 1000:.1f} ms of CPU a second; {bench.wake:.2f} s of CPU until each has heard of a change.",
+        f"{n:,} blocking queries and {n:,} event streams on one service: {bench.bytes / 1024:.1f} KiB each; while "
+        f"nothing changes {bench.idle * 1000:.1f} ms of CPU a second; {bench.wake:.2f} s of CPU until each has heard "
+        "of a change.",
         f"A DNS query (A x {INSTANCES}) beside them takes {report.spread(bench.query_us)} µs of the worker, "
-        f"{report.spread(bench.queries, '{:.3f}')} times what it takes in a server without them; {len(bench.queries)} pairs of slices.",
-        "### Bars of HTTP", bars.text()])
+        f"{report.spread(bench.queries, '{:.3f}')} times what it takes in a server without them; {len(bench.queries)} "
+        "pairs of slices.", "### Bars of HTTP", bars.text()])
 
 
 def run(args, folder, progress):

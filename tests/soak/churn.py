@@ -1,9 +1,9 @@
 """Hours of change on one server that is not restarted: does it grow, is it right, does it stay quick?
 
-Beside the writes of the kills (whose ledger is compared with LIST after each chapter) there are permanent services whose
-answers must never change, leases of a second that are renewed once or not at all, instances that flap by REPORT, each
-followed by a question that must see it, and http checks of a target that changes its mind. A SIGHUP ends each chapter, a
-kill -9 the run."""
+Beside the writes of the kills (whose ledger is compared with LIST after each chapter) there are permanent services
+whose answers must never change, leases of a second that are renewed once or not at all, instances that flap by REPORT,
+each followed by a question that must see it, and http checks of a target that changes its mind. A SIGHUP ends each
+chapter, a kill -9 the run."""
 
 import itertools
 import os
@@ -47,7 +47,8 @@ class Watch:
     def sample(self, at, server):
         path = server.path("registry.db")
         self.samples.append((at, memory.resident_kb(server.pid), len(os.listdir(f"/proc/{server.pid}/fd")),
-                             os.path.getsize(path), os.path.getsize(path + "-wal") if os.path.exists(path + "-wal") else 0))
+                             os.path.getsize(path), os.path.getsize(path + "-wal") if os.path.exists(path + "-wal")
+                             else 0))
 
     def quarters(self, column):
         """Its median in the first quarter of the run and in the last."""
@@ -201,16 +202,18 @@ def text(churn):
     bars.at_most("the file, last quarter, kB", size[1] / 1024, size[0] / 1024 * 1.5 + 1024, "{:,.0f}")
     bars.at_most("the log (WAL), most, kB", wal / 1024, WAL_BYTES / 1024, "{:,.0f}")
     is_well = bars.all_met() and not churn.kills.errors
-    bars.at_most("slowest answer of DNS, ms", max(w.dns_ms), SLOW_MS, "{:.1f}")  # told, as the machine may have a part in it
+    # told, as the machine may have a part in it
+    bars.at_most("slowest answer of DNS, ms", max(w.dns_ms), SLOW_MS, "{:.1f}")
     lines = [
-        f"{churn.args.minutes:g} minutes, {churn.writes:,} writes by 16 connections, {next(churn.n_short):,} leases of a "
-        f"second, {sum(churn.target.counts.values()):,} http checks, {len(w.dns_ms):,} questions whose answers were "
-        f"compared. Seed {churn.args.seed}.",
+        f"{churn.args.minutes:g} minutes, {churn.writes:,} writes by 16 connections, {next(churn.n_short):,} leases "
+        f"of a second, {sum(churn.target.counts.values()):,} http checks, {len(w.dns_ms):,} questions whose answers "
+        f"were compared. Seed {churn.args.seed}.",
         report.table(("what, ms", "p50", "p99", "p99.9", "longest"),
                      [("DNS, by the test's own clock", *percentiles(w.dns_ms)),
                       ("durable write, likewise", *percentiles(w.write_ms))]),
         report.table(("what", "first quarter", "last quarter"),
-                     [("memory, kB", f"{rss[0]:,.0f}", f"{rss[1]:,.0f}"), ("descriptors", f"{fds[0]:.0f}", f"{fds[1]:.0f}"),
+                     [("memory, kB", f"{rss[0]:,.0f}", f"{rss[1]:,.0f}"),
+                      ("descriptors", f"{fds[0]:.0f}", f"{fds[1]:.0f}"),
                       ("file, kB", f"{size[0] / 1024:,.0f}", f"{size[1] / 1024:,.0f}")]),
         bars.text()]
     if complaints:

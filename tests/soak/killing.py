@@ -23,8 +23,8 @@ def steer_power(disk, rng):
 
 
 WHAT = {
-    "kills": "kill -9 at a random moment under writes by 16 connections, 4 of them with 32 requests on their way; in one "
-             "round of ten the server is killed once more while it starts",
+    "kills": "kill -9 at a random moment under writes by 16 connections, 4 of them with 32 requests on their way; in "
+             "one round of ten the server is killed once more while it starts",
     "faults": "the same, while writes, syncs and truncations of the file fail now and then: EIO, ENOSPC, short writes",
     "power": "power failures in place of kills: of what was written and not synced, each sector is there or not; some "
              "syncs fail, and a sync that fails loses its data for good",

@@ -59,12 +59,13 @@ def text(seen, args):
         faults.update(step[2] for step in one.get("plan", ()))
     complaining = [s for s in seen if s["complaints"]]
     bars = report.Bars()
-    bars.at_most("schedules with an answer that was wrong, early, late, missing or empty", len(complaining), 0, "{:.0f}")
+    bars.at_most("schedules with an answer that was wrong, early, late, missing or empty", len(complaining), 0,
+                 "{:.0f}")
     bars.at_least("schedules", len(seen), args.schedules, "{:.0f}")
     answered = ("REGISTER", "RENEW", "DEREGISTER", "LIST", "DNS", "unavailable", "no answer")
     parts = [
-        f"Three hosts in network namespaces, each with a member of etcd and a node; {TROUBLE_S} s of random faults in each schedule, "
-        f"{args.at_once} at a time. Seed {args.seed}.",
+        f"Three hosts in network namespaces, each with a member of etcd and a node; {TROUBLE_S} s of random faults in "
+        f"each schedule, {args.at_once} at a time. Seed {args.seed}.",
         report.table(("fault", "times"), [(name, f"{faults[name]:,}") for name in cluster_faults.FAULTS]),
         report.table(("answers", "number"), [(name, f"{counts[name]:,}") for name in answered]), bars.text()]
     if complaining:

@@ -7,8 +7,8 @@
         s.call("REGISTER", "web", "10.0.0.1", 80)
         assert s.ask("web.service.local", "A") == ["10.0.0.1"]
 
-What a Server can do stands in tests/lib/python/rollcall_server.py. The programs come from the environment: ROLLCALLD and ROLLCALL,
-set by tests/system/run, which `make check` starts.
+What a Server can do stands in tests/lib/python/rollcall_server.py. The programs come from the environment: ROLLCALLD
+and ROLLCALL, set by tests/system/run, which `make check` starts.
 
 The directories mirror src; clients/ tests third-party programs against the whole server. A test module can import
 from its own directory, tests/lib/python and tests/lib/fakes, but never from another test module. Python identifies
@@ -40,8 +40,9 @@ def pytest_configure(config):
     # A shell starts what it puts in the background with SIGINT ignored, and programs inherit that: a signal that a test
     # sends would then do nothing. With a handler here, programs start with the default.
     signal.signal(signal.SIGINT, signal.default_int_handler)
-    config.addinivalue_line("markers", f"seconds(n): the test may take n seconds; who may take longest begins first")
-    config.addinivalue_line("markers", "about_others: a page, a client of somebody else, a judge: what runs of ours other tests run, too; "
+    config.addinivalue_line("markers", "seconds(n): the test may take n seconds; the longest tests start first")
+    config.addinivalue_line("markers", "about_others: a page, a client of somebody else, a judge: what runs of ours "
+                            "other tests run, too; "
                                        "left out with sanitizers")
     if not os.access(os.environ.get("ROLLCALLD", ""), os.X_OK):
         raise pytest.UsageError("ROLLCALLD must name the built server; run tests/system/run, or make check")
@@ -53,7 +54,8 @@ def pytest_internalerror(excrepr):
 
 @pytest.hookimpl(trylast=True)
 def pytest_sessionfinish(session):
-    """When an exception of pytest's own, or of this file, ends one of several workers, the rest may end with status 0."""
+    """When an exception of pytest's own, or of this file, ends one of several workers, the rest may end with status
+    0."""
     if own_errors:
         session.exitstatus = pytest.ExitCode.INTERNAL_ERROR
 
@@ -70,8 +72,8 @@ def shares_a_fixture(item):
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_collection_modifyitems(items):
-    """Several tests run at once (tests/system/run): those that share a fixture one after the other, and who may take longest begins
-    first, so that nobody waits for it in the end."""
+    """Several tests run at once (tests/system/run): those that share a fixture one after the other, and who may take
+    longest begins first, so that nobody waits for it in the end."""
     if "PYTEST_XDIST_WORKER" not in os.environ:
         return
     items.sort(key=lambda item: (-may_take(item), not shares_a_fixture(item)))
@@ -125,7 +127,8 @@ def server_factory(node):
 
 @pytest.fixture
 def open_program(monkeypatch):
-    """For tests that start the server as another user, to whom the build folder may be closed. Ask for it before `server`."""
+    """For tests that start the server as another user, to whom the build folder may be closed. Ask for it before
+    `server`."""
     with tempfile.TemporaryDirectory(prefix="rollcall-bin-") as folder:
         os.chmod(folder, 0o755)
         monkeypatch.setenv("ROLLCALLD", shutil.copy(os.environ["ROLLCALLD"], folder))

@@ -28,7 +28,8 @@ def library():
 
 def why_not():
     """None if a server can be given such a disk, or what is missing."""
-    return None if os.access(library(), os.R_OK) else "FAULT_DISK_SO does not name the built tests/lib/fakes/libfault_disk.so"
+    return None if os.access(library(),
+                             os.R_OK) else "FAULT_DISK_SO does not name the built tests/lib/fakes/libfault_disk.so"
 
 
 class FaultDisk:
@@ -77,8 +78,8 @@ class FaultDisk:
         return [self.path + part for part in ("", "-wal", "-journal") if os.path.exists(self.path + part)]
 
     def cut_power(self, rng=random):
-        """After a kill -9: of what was written and never synced, each sector is there or not, by chance. Returns how many
-        sectors were lost."""
+        """After a kill -9: of what was written and never synced, each sector is there or not, by chance. Returns how
+        many sectors were lost."""
         lost = 0
         for path in self.files():
             lost += _lose_unsynced(path, rng)

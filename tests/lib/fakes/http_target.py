@@ -9,7 +9,8 @@ from ports import free_port
 
 
 class HttpTarget:
-    """Answers every GET with `status`. Counts requests by status, connections, and how many requests ran at the same time."""
+    """Answers every GET with `status`. Counts requests by status, connections, and how many requests ran at the same
+    time."""
 
     def __init__(self, address="127.0.0.1", certificate=None):
         self.address = address

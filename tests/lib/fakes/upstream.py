@@ -34,8 +34,9 @@ def silent(_query):
 
 
 class Upstream:
-    """`behave` gets each query, a dns.message.Message that also has its `transport`, and returns an answer, bytes to send as they are, a
-    list of them, or None. A context manager; `address` is "127.0.0.1:PORT", `queries` what came: (query, "udp" or "tcp", port)."""
+    """`behave` gets each query, a dns.message.Message that also has its `transport`, and returns an answer, bytes to
+    send as they are, a list of them, or None. A context manager; `address` is "127.0.0.1:PORT", `queries` what came:
+    (query, "udp" or "tcp", port)."""
 
     def __init__(self, behave=found, host="127.0.0.1", port=0):
         self.behave = behave

@@ -1,13 +1,13 @@
-"""Clients of a registry that goes through bad times, each a thread with a connection to one node or another, and the book of
-what they were told.
+"""Clients of a registry that goes through bad times, each a thread with a connection to one node or another, and the
+book of what they were told.
 
 Writer   registers, renews, deregisters and lists instances that others work on, too
-Keeper   has an instance of its own with a short lease, renews it wherever somebody answers, and now and then gives it up
+Keeper   owns an instance with a short lease, renews it at any node that responds, and occasionally abandons it
 Asker    asks one node for services that are always there
 
-What can be judged at once is (a lease that ended early, an empty answer, a node that went back in time); for the rest there is
-cluster_judge.py. A node is what Clients need of it: `host` (a context manager), `port`, `dns` (a DnsClient), `stamp` (another
-object after each start, stop and pause; None while it is not up)."""
+What can be judged at once is (a lease that ended early, an empty answer, a node that went back in time); for the rest
+there is cluster_judge.py. A node is what Clients need of it: `host` (a context manager), `port`, `dns` (a DnsClient),
+`stamp` (another object after each start, stop and pause; None while it is not up)."""
 
 import itertools
 import math
@@ -43,7 +43,8 @@ class Book:
         self.shown = {}                     # (service, id, version): the earliest answer that had it
         self.revisions = []                 # (begin, end, revision) of each registration
         self.silences = []                  # [begin, end]: no node knew anything for certain
-        self.given_up = []                  # (last renewal answered, first answer without it, name); math.inf: never seen gone
+        # (last renewal answered, first answer without it, name); math.inf: never seen gone
+        self.given_up = []
         self.versions = itertools.count(1)
         self.complaints, self.counts = [], Counter()
         self.lock = threading.Lock()
@@ -76,8 +77,8 @@ class Line:
             self.client = None
 
     def call(self, *words):
-        """(begin, end, reply). Reply None: no answer, or -UNAVAILABLE, which may come for something that will still happen;
-        begin None: it was not even sent."""
+        """(begin, end, reply). Reply None: no answer, or -UNAVAILABLE, which may come for something that will still
+        happen; begin None: it was not even sent."""
         begin = None
         try:
             if self.client is None:
@@ -134,11 +135,13 @@ class Writer(Client):
     def __init__(self, node, book, rng, name, keys, pause_s=0.02):
         super().__init__([node], book, rng, name)
         self.line, self.keys, self.pause_s = self.lines[0], keys, pause_s
-        self.stamp, self.latest = None, {}  # of this life of the node: {key: (revision, whether it was gone after that)}
+        # of this life of the node: {key: (revision, whether it was gone after that)}
+        self.stamp, self.latest = None, {}
 
     def turn(self):
         key = self.rng.choice(self.keys)
-        self.rng.choices((self.register, self.deregister, self.renew, self.read, self.look), (30, 15, 15, 25, 15))[0](key)
+        self.rng.choices((self.register, self.deregister, self.renew, self.read, self.look),
+                         (30, 15, 15, 25, 15))[0](key)
         self.rest(self.pause_s)
 
     def note(self, key, *op):
@@ -146,7 +149,8 @@ class Writer(Client):
 
     def register(self, key):
         version = next(self.book.versions)
-        words = ("REGISTER", key[0], "10.0.0.1", 1 + version % 65535, "ID", key[1], "TTL", LONG_LEASE, "META", "v", version)
+        words = ("REGISTER", key[0], "10.0.0.1", 1 + version % 65535, "ID", key[1], "TTL", LONG_LEASE, "META", "v",
+                 version)
         begin, end, reply = self.line.call(*words)
         if begin is None:
             return
@@ -206,7 +210,8 @@ class Writer(Client):
             return
         version, now = found[0], found[1] >> self.book.revision_bits
         if now < revision or (was_gone and now == revision):
-            self.book.complain("a node went back", f"{self.name}: {key} from {revision}{', gone,' if was_gone else ''} to {now}")
+            self.book.complain("a node went back",
+                               f"{self.name}: {key} from {revision}{', gone,' if was_gone else ''} to {now}")
         self.latest[key] = (now, False)
         self.book.note_shown(key, version, at)
 
@@ -214,8 +219,8 @@ class Writer(Client):
 # ── who keeps a lease ──
 
 class Keeper(Client):
-    """Renews at one node as long as that answers, then at another, as a client does that has a list of them; what has become of
-    the lease it asks all of them."""
+    """Renews at one node as long as that answers, then at another, as a client does that has a list of them; what has
+    become of the lease it asks all of them."""
 
     def __init__(self, nodes, book, rng, name, gives_up=0.04):
         super().__init__(nodes, book, rng, name, KEEPER_PATIENCE_S)
@@ -261,13 +266,15 @@ class Keeper(Client):
     def gone(self, what, at):
         """It is not there any more, as everybody agrees on."""
         if at < self.promised:
-            self.book.complain("a lease ended early", f"{self.name}: {what} {self.promised - at:.3f} s before its end, at {at:.3f}")
+            self.book.complain("a lease ended early",
+                               f"{self.name}: {what} {self.promised - at:.3f} s before its end, at {at:.3f}")
         self.is_registered = False
 
     def register(self):
         version = next(self.book.versions)
         self.address = f"10.{version >> 16 & 255}.{version >> 8 & 255}.{version & 255}"
-        begin, end, reply = self.at_home("REGISTER", self.key[0], self.address, 80, "ID", "i", "TTL", f"{SHORT_LEASE_S}s")
+        begin, end, reply = self.at_home("REGISTER", self.key[0], self.address, 80, "ID", "i", "TTL",
+                                         f"{SHORT_LEASE_S}s")
         if reply is None:
             return
         if not isinstance(reply, list):
@@ -290,8 +297,8 @@ class Keeper(Client):
             self.gone("not in LIST", end)
 
     def ask(self):
-        """Who has seen it goes on answering, if with another address: of an earlier registration that had no answer, and was done
-        late."""
+        """Who has seen it goes on answering, if with another address: of an earlier registration that had no answer,
+        and was done late."""
         node = self.rng.choice(self.lines).node
         stamp = node.stamp
         if stamp is None:
@@ -304,7 +311,8 @@ class Keeper(Client):
         if self.address in addresses:
             self.seen_by.add(stamp)
         elif not addresses and stamp in self.seen_by and now < self.promised:
-            self.book.complain("left DNS early", f"{self.name}: at {node.name} {self.promised - now:.3f} s before the end of the lease")
+            self.book.complain("left DNS early",
+                               f"{self.name}: at {node.name} {self.promised - now:.3f} s before the end of the lease")
 
     def give_up(self):
         """No renewal any more: how long does it stay?"""
@@ -340,7 +348,8 @@ def question(node, service, book):
         book.count("DNS")
         return answer
     if stamp is not None and node.stamp is stamp:
-        book.complain("no answer of DNS", f"{node.name}: {service}, {DNS_TRIES} tries of {DNS_TRY_S:g} s, at {time.monotonic():.3f}")
+        book.complain("no answer of DNS",
+                      f"{node.name}: {service}, {DNS_TRIES} tries of {DNS_TRY_S:g} s, at {time.monotonic():.3f}")
     return None
 
 
@@ -355,7 +364,8 @@ class Asker(Client):
             service = f"steady-{self.rng.randrange(STEADY)}"
             answer = question(self.node, service, self.book)
             if answer is not None and not records(answer, "A") and self.node.stamp is stamp:
-                self.book.complain("an empty answer", f"{self.node.name}: {service} at {time.monotonic():.3f}: {answer}")
+                self.book.complain("an empty answer",
+                                   f"{self.node.name}: {service} at {time.monotonic():.3f}: {answer}")
         self.rest(0.02)
 
 
@@ -364,10 +374,11 @@ def register_steady(nodes, book):
     line = Line(nodes[0], book)
     for service, n in itertools.product(range(STEADY), range(PER_STEADY)):
         words = ("REGISTER", f"steady-{service}", f"10.9.{service}.{n}", 80, "TTL", LONG_LEASE)
-        reply = wait_until(lambda w=words: line.call(*w)[2], what=f"{words} is answered")  # etcd may still be busy with its start
+        # etcd may still be busy with its start
+        reply = wait_until(lambda w=words: line.call(*w)[2], what=f"{words} is answered")
         if not isinstance(reply, list):
             raise AssertionError(f"{words}: {reply}")
     line.close()
     for node in nodes:  # what is registered last is known last
-        wait_until(lambda n=node: (answer := question(n, f"steady-{STEADY - 1}", book)) is not None and records(answer, "A"),
-                   what=f"{node.name} answers what was registered")
+        wait_until(lambda n=node: (answer := question(n, f"steady-{STEADY - 1}", book)) is not None
+                   and records(answer, "A"), what=f"{node.name} answers what was registered")

@@ -2,8 +2,8 @@
 
     unshare --pid --mount-proc --fork --kill-child -- python3 cluster_faults.py --seed 7 --seconds 15
 
-prints a line of JSON: seed, complaints, counts, and the plan. The same seed makes the same plan; what the machine makes of it
-differs a little each time. `run()` of another program starts it as hosts.py wants it."""
+prints a line of JSON: seed, complaints, counts, and the plan. The same seed makes the same plan; what the machine makes
+of it differs a little each time. `run()` of another program starts it as hosts.py wants it."""
 
 import argparse
 import concurrent.futures
@@ -234,7 +234,8 @@ LOCAL = ("kill a node", "end a node", "stop a node")  # what can happen without 
 
 
 def make_plan(rng, seconds, count, names):
-    """[(when, until, name, number)]; a thing is in one kind of trouble at a time, and pairs are parted one at a time."""
+    """[(when, until, name, number)]; a thing is in one kind of trouble at a time, and pairs are parted one at a
+    time."""
     plan, at, busy = [], 0.5, {}
     weights = [FAULTS[name][2] for name in names]
     while at < seconds:
@@ -252,7 +253,8 @@ def make_plan(rng, seconds, count, names):
 def carry_out(cluster, plan):
     """Returns the troubles, as cluster_judge wants them."""
     begin, troubles, undo = time.monotonic(), [], []
-    steps = sorted([(at, 0, i) for i, (at, *_) in enumerate(plan)] + [(until, 1, i) for i, (_, until, *_) in enumerate(plan)])
+    steps = sorted([(at, 0, i) for i, (at, *_) in enumerate(plan)]
+                   + [(until, 1, i) for i, (_, until, *_) in enumerate(plan)])
     ends = {}
     for at, is_end, i in steps:
         time.sleep(max(0, begin + at - time.monotonic()))
@@ -357,19 +359,22 @@ def go(args):
         cluster.close(args.keep)
     begin = time.monotonic()
     complaints = cluster_judge.judge(book, troubles, TIMING)
-    return {"seed": args.seed, "complaints": complaints, "counts": dict(book.counts), "leases given up": len(book.given_up),
+    return {"seed": args.seed, "complaints": complaints, "counts": dict(book.counts),
+            "leases given up": len(book.given_up),
             "seconds judged": round(time.monotonic() - begin, 1), "plan": plan}
 
 
 def run(seed, seconds, *more, patience=300):
     """The result of a run in a program of its own."""
-    command = [*PREFIX, sys.executable, "-B", os.path.realpath(__file__), "--seed", str(seed), "--seconds", str(seconds), *more]
+    command = [*PREFIX, sys.executable, "-B", os.path.realpath(__file__), "--seed", str(seed),
+               "--seconds", str(seconds), *more]
     try:
         done = subprocess.run(command, capture_output=True, text=True, timeout=patience, check=False)
     except subprocess.TimeoutExpired:
         return {"seed": seed, "complaints": [f"the run was not over after {patience} s"], "counts": {}}
     if done.returncode != 0:
-        return {"seed": seed, "complaints": [f"the run ended with {done.returncode}: {done.stderr[-2000:]}"], "counts": {}}
+        return {"seed": seed, "complaints": [f"the run ended with {done.returncode}: {done.stderr[-2000:]}"],
+                "counts": {}}
     return json.loads(done.stdout)
 
 

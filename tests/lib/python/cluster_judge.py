@@ -45,15 +45,17 @@ def revisions(book):
             highest = max(highest, revision)
             at, revision = next(ended, (math.inf, 0))
         if mine >> book.revision_bits <= highest:
-            complaints.append(f"a registration begun at {begin:.3f} has revision {mine}, no more than one that was answered before")
+            complaints.append(f"a registration begun at {begin:.3f} has revision {mine}, no more than one that was "
+                              "answered before")
     return complaints
 
 
 # ── leases that nobody renews ──
 
 def latest_end(renewed, troubles, timing):
-    """When an instance is gone at the latest that was renewed then for the last time. Trouble has an aftermath: a member of etcd that
-    was cut off makes the others elect a leader when it is back, and time without one does not count."""
+    """When an instance is gone at the latest that was renewed then for the last time. Trouble has an aftermath: a
+    member of etcd that was cut off makes the others elect a leader when it is back, and time without one does not
+    count."""
     keeps = SHORT_LEASE_S * 1.001 + timing.freshness_s
     limit, left = renewed + keeps + MARGIN_S, sorted(troubles)
     while left and left[0][0] < limit:
@@ -69,5 +71,6 @@ def ends(book, troubles, timing):
     for renewed, gone, name in book.given_up:
         limit = latest_end(renewed, troubles, timing)
         if gone != math.inf and gone > limit:
-            complaints.append(f"{name}: last renewed at {renewed:.3f}, still there {gone - limit:.3f} s after the latest end")
+            complaints.append(f"{name}: last renewed at {renewed:.3f}, still there {gone - limit:.3f} s after the "
+                              "latest end")
     return complaints

@@ -16,7 +16,6 @@ import dns.rdatatype
 from waiting import PATIENCE_S
 
 
-
 def split_address(text):
     """"127.0.0.1:53" or "[::1]:53" as (host, port)."""
     host, port = text.rsplit(":", 1)
@@ -33,8 +32,8 @@ class DnsClient:
     # ── dnspython ──
 
     def query(self, name, rdtype="A", tcp=False, timeout=PATIENCE_S, **make_query):
-        """The whole answer as a dns.message.Message. `make_query`: rdclass, use_edns, payload, want_dnssec, options, flags.
-        Without use_edns the question goes out without OPT."""
+        """The whole answer as a dns.message.Message. `make_query`: rdclass, use_edns, payload, want_dnssec, options,
+        flags. Without use_edns the question goes out without OPT."""
         q = dns.message.make_query(name, rdtype, **make_query)
         return self.exchange(q, tcp, timeout)
 
@@ -151,7 +150,8 @@ def records(message, rdtype):
 def additional(message, rdtype="A"):
     """{owner: [record, ...]} of the additional section."""
     wanted = dns.rdatatype.from_text(rdtype)
-    return {rrset.name.to_text(): [r.to_text() for r in rrset] for rrset in message.additional if rrset.rdtype == wanted}
+    return {rrset.name.to_text(): [r.to_text() for r in rrset]
+            for rrset in message.additional if rrset.rdtype == wanted}
 
 
 def flags(message):

@@ -42,11 +42,12 @@ class EtcdMember:
     def start(self):
         """Returns at once; see Etcd.wait_healthy."""
         command = [self.tool.program, "--name", self.name, "--data-dir", os.path.join(self.folder, self.name),
-                   "--listen-client-urls", self.url, "--advertise-client-urls", self.url, "--listen-peer-urls", self.peer_url,
-                   "--initial-advertise-peer-urls", self.peer_url, "--listen-metrics-urls", self.health_url,
-                   "--logger", "zap", "--log-level", "warn", *self.args]
+                   "--listen-client-urls", self.url, "--advertise-client-urls", self.url,
+                   "--listen-peer-urls", self.peer_url, "--initial-advertise-peer-urls", self.peer_url,
+                   "--listen-metrics-urls", self.health_url, "--logger", "zap", "--log-level", "warn", *self.args]
         with open(self.log_path, "ab") as log, self.host:
-            self.process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log, env=self.tool.env)
+            self.process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log,
+                                            env=self.tool.env)
         return self
 
     def signal(self, number):
@@ -78,9 +79,10 @@ class EtcdMember:
 
 
 class Etcd:
-    """`args`: more arguments for each member. `tls`: a folder with ca.pem, and server.pem and client.pem with their keys (*.key); clients
-    must show a certificate then. `hosts`: a member on each of them, in place of `n` on loopback. `syncs`: they wait for the disk, which a
-    bench wants; others may keep that busy for seconds, and what a killed process has written is there all the same. A context manager."""
+    """`args`: more arguments for each member. `tls`: a folder with ca.pem, and server.pem and client.pem with their
+    keys (*.key); clients must show a certificate then. `hosts`: a member on each of them, in place of `n` on loopback.
+    `syncs`: they wait for the disk, which a bench wants; others may keep that busy for seconds, and what a killed
+    process has written is there all the same. A context manager."""
 
     def __init__(self, n=1, args=(), tls=None, hosts=None, syncs=False):
         tool = Tool("etcd")
@@ -89,8 +91,8 @@ class Etcd:
         ports = free_ports(3 * n) if hosts is None else [2379, 2380, 2381] * len(places)
         self.ctl_args = []
         if tls is not None:
-            args = [*args, f"--cert-file={tls}/server.pem", f"--key-file={tls}/server.key", f"--trusted-ca-file={tls}/ca.pem",
-                    "--client-cert-auth"]
+            args = [*args, f"--cert-file={tls}/server.pem", f"--key-file={tls}/server.key",
+                    f"--trusted-ca-file={tls}/ca.pem", "--client-cert-auth"]
             self.ctl_args = [f"--cacert={tls}/ca.pem", f"--cert={tls}/client.pem", f"--key={tls}/client.key"]
         urls = ",".join(f"m{i}=http://{host.address if host is not None else '127.0.0.1'}:{ports[3 * i + 1]}"
                         for i, host in enumerate(places))
@@ -145,14 +147,17 @@ class Etcd:
         """etcdctl; its output, or an AssertionError."""
         tool = Tool("etcdctl")
         tool.env["ETCDCTL_API"] = "3"
-        return tool.accepts(f"--endpoints={self.endpoints}", f"--command-timeout={PATIENCE_S:.0f}s", *self.ctl_args, *args)
+        return tool.accepts(f"--endpoints={self.endpoints}", f"--command-timeout={PATIENCE_S:.0f}s", *self.ctl_args,
+                            *args)
 
     def ctl_at(self, number, *args):
-        """etcdctl on the host of that member, which alone is asked. Its output, or None if it fails: etcd may be in trouble."""
+        """etcdctl on the host of that member, which alone is asked. Its output, or None if it fails: etcd may be in
+        trouble."""
         tool = Tool("etcdctl")
         tool.env["ETCDCTL_API"] = "3"
         with self.members[number].host:
-            done = tool.run(f"--endpoints={self.members[number].endpoint}", "--command-timeout=5s", *self.ctl_args, *args)
+            done = tool.run(f"--endpoints={self.members[number].endpoint}", "--command-timeout=5s", *self.ctl_args,
+                            *args)
         return done.stdout if done.returncode == 0 else None
 
     def revision(self):

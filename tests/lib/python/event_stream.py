@@ -10,10 +10,12 @@ class EventStream:
     def __init__(self, s, query="", last_event_id=None, token=None):
         self.connection = http.client.HTTPConnection(s.http, timeout=PATIENCE_S)
         headers = {"Last-Event-ID": str(last_event_id)} if last_event_id is not None else {}
-        self.connection.request("GET", f"/v1/events{query}", headers={**headers, **({"X-Consul-Token": token} if token else {})})
+        self.connection.request("GET", f"/v1/events{query}",
+                                headers={**headers, **({"X-Consul-Token": token} if token else {})})
         self.reply = self.connection.getresponse()
         self.id = None
-        assert (self.reply.status, self.reply.getheader("Content-Type")) == (200, "text/event-stream"), self.reply.read()
+        assert (self.reply.status, self.reply.getheader("Content-Type")) == (200, "text/event-stream"), \
+            self.reply.read()
 
     def next(self):
         """(event, data), or (None, None) for a comment."""

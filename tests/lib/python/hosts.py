@@ -8,12 +8,13 @@
     hosts.heal()
     hosts.close()
 
-A socket stays on the host where it was made, so one thread can talk to all of them. The namespaces have no names: they are held
-by descriptors of this process and by the processes on them, and the kernel removes them with the last of these. Whatever
-happens to the test, nothing is left on the machine.
+A socket stays on the host where it was made, so one thread can talk to all of them. The namespaces have no names: they
+are held by descriptors of this process and by the processes on them, and the kernel removes them with the last of
+these. Whatever happens to the test, nothing is left on the machine.
 
-Needs root or user namespaces: why_not() says what is missing. A program that makes hosts is started behind PREFIX: then it is the
-first process of a namespace of its own, and whatever it started ends with it, at the latest when it is killed."""
+Needs root or user namespaces: why_not() says what is missing. A program that makes hosts is started behind PREFIX: then
+it is the first process of a namespace of its own, and whatever it started ends with it, at the latest when it is
+killed."""
 
 import contextlib
 import ctypes
@@ -140,8 +141,8 @@ class Hosts:
         self._isolate(numbers, "off")
 
     def disturb(self, number, loss=20, delay_ms=30):
-        """That share of what the host sends, in per cent, is lost, the rest late. A kernel that cannot do that (sch_netem) gives it
-        a narrow line, on which some of it is late and some lost, too."""
+        """That share of what the host sends, in per cent, is lost, the rest late. A kernel that cannot do that
+        (sch_netem) gives it a narrow line, on which some of it is late and some lost, too."""
         words = ["netem", "delay", f"{delay_ms}ms", f"{delay_ms // 2}ms", "loss", f"{loss}%"]
         try:
             self._queue(number, *words)

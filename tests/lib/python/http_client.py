@@ -25,8 +25,8 @@ def ask(s, method, target, body=None, token=None, headers=None):
 
 
 def register(s, name, token=None, **more):
-    return ask(s, "PUT", "/v1/agent/service/register", json.dumps({"Name": name, "Address": "10.0.0.1", "Port": 80, **more}),
-               token)[0]
+    return ask(s, "PUT", "/v1/agent/service/register",
+               json.dumps({"Name": name, "Address": "10.0.0.1", "Port": 80, **more}), token)[0]
 
 
 def count(s, name):

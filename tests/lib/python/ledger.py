@@ -1,10 +1,10 @@
 """The test's own book of what it wrote and what was acknowledged: after a crash it alone says what must be there.
 
-Ops of one instance are sent in order, on one connection, and take effect in that order. So of those that were sent and not
-answered, any first few may have happened, and none of the rest; on a disk that fails (`may_refuse`) any of them, in order,
-because the server may have refused some without being able to say so. One that was answered with -UNAVAILABLE has not
-happened in the running server; in the file it may stand until the next commit has taken its place (docs/decisions/160), so
-only a crash before that commit may bring it back.
+Ops of one instance are sent in order, on one connection, and take effect in that order. So of those that were sent and
+not answered, any first few may have happened, and none of the rest; on a disk that fails (`may_refuse`) any of them, in
+order, because the server may have refused some without being able to say so. One that was answered with -UNAVAILABLE
+has not happened in the running server; in the file it may stand until the next commit has taken its place
+(docs/decisions/160), so only a crash before that commit may bring it back.
 
 A state is None (not registered) or (version, is_draining); the version stands for the whole description.
 """
@@ -73,7 +73,8 @@ class Ledger:
         return e, next(s for s in e.open if s.refused_at is None)
 
     def acknowledged(self, key, found_one=True):
-        """The oldest unanswered op of `key` is done. `found_one` False: the server said that there was no such instance."""
+        """The oldest unanswered op of `key` is done. `found_one` False: the server said that there was no such
+        instance."""
         e, s = self._oldest(key)
         if s.op[0] != PUT and found_one != (e.acked is not None):
             self.complain(f"{key}: {s.op} was answered as if the instance was {'' if found_one else 'not '}there")
@@ -132,8 +133,9 @@ class Ledger:
         for key, e in self.entries.items():
             state = found.get(key)
             if state not in self.allowed(e):
-                self.complain(f"{key}: acknowledged was {e.acked}, then {[(s.op, s.refused_at is not None) for s in e.open]}"
-                              f" without answer or refused (True); found {state}")
+                self.complain(f"{key}: acknowledged was {e.acked}, then "
+                              f"{[(s.op, s.refused_at is not None) for s in e.open]} without answer or refused (True); "
+                              f"found {state}")
             self._count(e, state)
             e.acked = e.predicted = state
             e.open.clear()

@@ -3,12 +3,14 @@
     history = [Op(0.1, 0.2, PUT, 7), Op(0.15, math.inf, DELETE), Op(0.3, 0.4, READ, 7)]
     complaint = judge(history)  # None: it has
 
-Linearizability, after Herlihy and Wing: each op takes effect at one moment between its request and its answer; one that was
-never answered takes effect at some moment after its request, or not at all. The search is Wing and Gong's, with the memory
-of what was tried that Lowe added. It holds for a registry if it holds for each instance, so each is judged alone.
+Linearizability, after Herlihy and Wing: each op takes effect at one moment between its request and its answer; one that
+was never answered takes effect at some moment after its request, or not at all. The search is Wing and Gong's, with the
+memory of what was tried that Lowe added. It holds for a registry if it holds for each instance, so each is judged
+alone.
 
-The search is short because of three things that lose nothing: an op that changes nothing and would be right now is taken at
-once; writes without an answer that nobody can tell apart are tried in one order only; and whoever has an answer goes first."""
+The search is short because of three things that lose nothing: an op that changes nothing and would be right now is
+taken at once; writes without an answer that nobody can tell apart are tried in one order only; and whoever has an
+answer goes first."""
 
 import math
 
@@ -19,9 +21,9 @@ SHOWN_MAX = 12
 
 
 class Op:
-    """`value`: PUT: the version that is written. READ: the one that was seen, None: there was no instance. DELETE: whether
-    there was one, None where nobody knows. PRESENT: a renewal was acknowledged, so there was one. `end` is math.inf if there
-    was no answer."""
+    """`value`: PUT: the version that is written. READ: the one that was seen, None: there was no instance. DELETE:
+    whether there was one, None where nobody knows. PRESENT: a renewal was acknowledged, so there was one. `end` is
+    math.inf if there was no answer."""
     __slots__ = ("begin", "end", "kind", "value", "note")
 
     def __init__(self, begin, end, kind, value=None, note=""):
@@ -51,7 +53,8 @@ UNSEEN = "a version that nobody saw"
 
 
 def prepare(history):
-    """Without questions that were never answered, in the order of their begins; what nobody can tell apart has one value."""
+    """Without questions that were never answered, in the order of their begins; what nobody can tell apart has one
+    value."""
     seen = {op.value for op in history if op.kind == READ}
     kept = []
     for op in history:
@@ -64,7 +67,8 @@ def prepare(history):
 
 
 def candidates(ops, by_end, done):
-    """Indices of the ops that may be next: begun before any op that is not done has ended. Those with an answer first."""
+    """Indices of the ops that may be next: begun before any op that is not done has ended. Those with an answer
+    first."""
     horizon = next((ops[i].end for i in by_end if not done >> i & 1), math.inf)
     answered, open_ends, kinds = [], [], set()
     first = (~done & (done + 1)).bit_length() - 1  # the lowest one that is not done

@@ -7,8 +7,9 @@
     host.start("nginx", "-c", config)
     host.close()                                   # ends what was started
 
-Programs have its network, and their own resolv.conf, nsswitch.conf, hosts, users and /run: what the machine itself uses to find names
-(systemd-resolved, nscd) is not there. Each address of 10.77.0.0/24 is the host's. Needs root: why_not() of hosts.py."""
+Programs have its network, and their own resolv.conf, nsswitch.conf, hosts, users and /run: what the machine itself uses
+to find names (systemd-resolved, nscd) is not there. Each address of 10.77.0.0/24 is the host's. Needs root: why_not()
+of hosts.py."""
 
 import os
 import subprocess
@@ -21,7 +22,8 @@ ETC = {
     "resolv.conf": "nameserver 127.0.0.1\n",
     "nsswitch.conf": "passwd: files\nhosts: files dns\n",
     "hosts": "127.0.0.1 localhost\n",
-    "passwd": "root:x:0:0::/root:/bin/sh\nnobody:x:65534:65534::/:/bin/false\nsystemd-resolve:x:64001:64001::/:/bin/false\n",
+    "passwd": "root:x:0:0::/root:/bin/sh\nnobody:x:65534:65534::/:/bin/false\n"
+              "systemd-resolve:x:64001:64001::/:/bin/false\n",
     "group": "root:x:0:\nnogroup:x:65534:\nsystemd-resolve:x:64001:\n",
 }
 
@@ -62,8 +64,8 @@ class LoneHost(Namespace):
         """What a program says, on both streams, until it ends."""
         command, env = self._command(name, args)
         with self:
-            return subprocess.run(command, env=env, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True,
-                                  timeout=PATIENCE_S, check=False).stdout
+            return subprocess.run(command, env=env, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE,
+                                  stderr=subprocess.STDOUT, text=True, timeout=PATIENCE_S, check=False).stdout
 
     def close(self):
         for process in self.started:

@@ -16,8 +16,8 @@ def resident_kb(pid):
 
 
 def room_kb(pid, kb):
-    """`kb`, as the build of this server takes them: ThreadSanitizer remembers who touched each byte, AddressSanitizer leaves room
-    around each block."""
+    """`kb`, as the build of this server takes them: ThreadSanitizer remembers who touched each byte, AddressSanitizer
+    leaves room around each block."""
     with open(f"/proc/{pid}/maps", encoding="utf-8") as maps:
         libraries = maps.read()
     return kb * (12 if "libtsan" in libraries else 2 if "libasan" in libraries else 1)

@@ -1,8 +1,8 @@
 """Ports for a server that is told one before it listens, or comes back on the same one.
 
-What was closed a moment ago the kernel gives to whoever asks for any port. These are below those that it gives by itself, and one is
-ours until this process ends: a name in the kernel's abstract namespace tells that to the other tests, those in C too
-(tests/conformance/etcd_members.c)."""
+What was closed a moment ago the kernel gives to whoever asks for any port. These are below those that it gives by
+itself, and one is ours until this process ends: a name in the kernel's abstract namespace tells that to the other
+tests, those in C too (tests/conformance/etcd_members.c)."""
 
 import random
 import socket

@@ -1,4 +1,5 @@
-"""A real rollcalld for one test: its own folder, free ports, a ready signal in place of a sleep, and an end that is checked."""
+"""A real rollcalld for one test: its own folder, free ports, a ready signal in place of a sleep, and an end that is
+checked."""
 
 import json
 import os
@@ -25,12 +26,13 @@ class ServerError(AssertionError):
 class Server:
     """`rollcalld --dev` with options. Attributes: dns (a DnsClient), ready (the ready line), pid, folder."""
 
-    def __init__(self, *args, config=None, options=None, files=None, dev=True, dns="127.0.0.1:0", registry="127.0.0.1:0",
-                 http="127.0.0.1:0", env=None, domain="service.local", through=()):
+    def __init__(self, *args, config=None, options=None, files=None, dev=True, dns="127.0.0.1:0",
+                 registry="127.0.0.1:0", http="127.0.0.1:0", env=None, domain="service.local", through=()):
         """`args`: more command line arguments. `config`: text of a configuration file. `options`: {"dns.ttl": 3, ...}.
-        `files`: {name: text} to write into the folder first; "{folder}" in the text of options and config is that folder.
-        `dns`, `registry`, `http`: listen values, commas allowed. The protocol also listens on unix:FOLDER/rollcall.sock. None leaves
-        one of these, or an option, to the configuration. `through`: a command that runs the one which follows it. Call start()."""
+        `files`: {name: text} to write into the folder first; "{folder}" in the text of options and config is that
+        folder. `dns`, `registry`, `http`: listen values, commas allowed. The protocol also listens on
+        unix:FOLDER/rollcall.sock. None leaves one of these, or an option, to the configuration. `through`: a command
+        that runs the one which follows it. Call start()."""
         self.program = os.environ["ROLLCALLD"]
         self.client = os.environ.get("ROLLCALL")
         self.folder = tempfile.mkdtemp(prefix="rollcall-test-")
@@ -46,7 +48,8 @@ class Server:
             self.write(name, text)
         if config is not None:
             self.write("rollcalld.conf", config.replace("{folder}", self.folder))
-        wanted = {"server.sandbox": "strict",  # a call that src/sys/sandbox.c does not know ends the server, and its log names it
+        # a call that src/sys/sandbox.c does not know ends the server, and its log names it
+        wanted = {"server.sandbox": "strict",
                   "registry.lease_default": f"{LEASE_S}s"}
         if not dev:
             wanted["server.state_dir"] = self.folder
@@ -79,9 +82,9 @@ class Server:
         self._ready_fd, write_end = os.pipe()
         try:
             with open(self.stderr_path, "ab") as log:
-                self.process = subprocess.Popen([*self.command, *args, "--ready-fd", str(write_end)], stdin=subprocess.DEVNULL,
-                                                stdout=log, stderr=log, cwd=self.folder, pass_fds=[write_end],
-                                                env={**os.environ, **self.env})
+                self.process = subprocess.Popen([*self.command, *args, "--ready-fd", str(write_end)],
+                                                stdin=subprocess.DEVNULL, stdout=log, stderr=log, cwd=self.folder,
+                                                pass_fds=[write_end], env={**os.environ, **self.env})
         finally:
             os.close(write_end)
 
@@ -160,8 +163,8 @@ class Server:
         return self.start()
 
     def replace(self, *args):
-        """Another process takes the place of this one, whose end must be clean. If it cannot, a ServerError says why, and all is as
-        before. The addresses must have ports (ports.py)."""
+        """Another process takes the place of this one, whose end must be clean. If it cannot, a ServerError says why,
+        and all is as before. The addresses must have ports (ports.py)."""
         old = self.process
         self.launch("--replace", *args)
         try:
@@ -226,7 +229,8 @@ class Server:
         return redis.Redis(host=self.registry_host, port=self.registry_port, **kw)
 
     def redis_unix(self, **kw):
-        return redis.Redis(unix_socket_path=self.unix_path, **{"decode_responses": True, "socket_timeout": PATIENCE_S, **kw})
+        return redis.Redis(unix_socket_path=self.unix_path,
+                           **{"decode_responses": True, "socket_timeout": PATIENCE_S, **kw})
 
     def call(self, *args):
         """One command of the protocol, for example call("REGISTER", "web", "10.0.0.1", 80). Errors are exceptions."""
@@ -240,7 +244,8 @@ class Server:
     def cli(self, *args, check=True, stdin=None, env=None):
         """The `rollcall` client; a CompletedProcess with returncode, stdout and stderr."""
         done = subprocess.run([self.client, "-s", f"{self.registry_host}:{self.registry_port}", *map(str, args)],
-                              input=stdin, capture_output=True, text=True, timeout=PATIENCE_S, env={**os.environ, **(env or {})})
+                              input=stdin, capture_output=True, text=True, timeout=PATIENCE_S,
+                              env={**os.environ, **(env or {})})
         if check and done.returncode != 0:
             raise AssertionError(f"rollcall {' '.join(map(str, args))} ended with {done.returncode}:\n"
                                  f"{done.stdout}{done.stderr}")
@@ -248,8 +253,8 @@ class Server:
 
     @staticmethod
     def _program(command, args, check, stdin):
-        done = subprocess.run([*command, *map(str, args)], input=stdin, stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
-                              text=True, timeout=PATIENCE_S)
+        done = subprocess.run([*command, *map(str, args)], input=stdin, stdout=subprocess.PIPE,
+                              stderr=subprocess.STDOUT, text=True, timeout=PATIENCE_S)
         if check and done.returncode != 0:
             raise AssertionError(f"{' '.join(done.args)} ended with {done.returncode}:\n{done.stdout}")
         return done.stdout

@@ -1,4 +1,5 @@
-"""Clients that notice everything: each question is counted until its answer is there, each registration until it is found.
+"""Clients that notice everything: each question is counted until its answer is there, each registration until it is
+found.
 
 They run while something happens to the server, in a process of their own, so that they are quick:
 
@@ -91,7 +92,8 @@ class Calls(threading.Thread):
 
 
 class Registrations(threading.Thread):
-    """One client that registers, renews what it has, and connects again when it has to. A request without an answer is repeated."""
+    """One client that registers, renews what it has, and connects again when it has to. A request without an answer is
+    repeated."""
 
     def __init__(self, address, number, stop):
         super().__init__()
@@ -120,7 +122,8 @@ class Registrations(threading.Thread):
         while not self.stop.is_set():
             n = len(self.acknowledged)
             id = f"c{self.number}-{n}"
-            if not isinstance(self.expect("REGISTER", f"load-{self.number}", "10.1.0.1", 1 + n % 65000, "ID", id, "TTL", "5m"), Error):
+            if not isinstance(self.expect("REGISTER", f"load-{self.number}", "10.1.0.1", 1 + n % 65000, "ID", id, "TTL",
+                                          "5m"), Error):
                 self.acknowledged.append(id)
             for old in self.acknowledged[-5:]:
                 self.expect("RENEW", f"load-{self.number}", old)
@@ -142,8 +145,8 @@ def work(pipe, stop, answered, dns_address, registry, name):
 
 
 class SteadyLoad:
-    """After its end: `questions` over UDP that were answered, `lost` ones, `wrong` answers; `calls` over TCP, `lost_calls`;
-    `acknowledged` {service: ids}, `errors` that were replied, `connections` that were needed for it."""
+    """After its end: `questions` over UDP that were answered, `lost` ones, `wrong` answers; `calls` over TCP,
+    `lost_calls`; `acknowledged` {service: ids}, `errors` that were replied, `connections` that were needed for it."""
 
     def __init__(self, server, name):
         self.answered, self.stop = multiprocessing.Value("Q", 0), multiprocessing.Event()

@@ -3,7 +3,8 @@
     with StoppedThread(tid) as t:
         t.to_next_call()    # runs until it enters or leaves its next system call; then it stands still again
 
-Needs the right to trace (ptrace), which the parent of a program has unless the system forbids it: `StoppedThread.why_not()`.
+Needs the right to trace (ptrace), which the parent of a program has unless the system forbids it:
+`StoppedThread.why_not()`.
 """
 
 import ctypes

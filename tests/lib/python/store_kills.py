@@ -39,8 +39,8 @@ def all_keys():
 
 class Kills:
     def __init__(self, rng=random, rate=3000, seconds=(0.2, 1.2), disk=None, server=None, steer=None, env=None):
-        """`disk`: a FaultDisk, of a server that was made with its environment; `steer(disk, rng)` is called all the time
-        that writes are sent. Power is cut in place of a kill if the disk keeps what was synced."""
+        """`disk`: a FaultDisk, of a server that was made with its environment; `steer(disk, rng)` is called all the
+        time that writes are sent. Power is cut in place of a kill if the disk keeps what was synced."""
         self.rng, self.rate, self.seconds, self.disk, self.steer = rng, rate, seconds, disk, steer
         self.server = server or new_server(env=env)
         self.path = self.server.path("registry.db")
@@ -181,8 +181,9 @@ def slow_down(disk, rng):
 def new_server(env=None, options=None, store="sqlite"):
     """Not started. Its file is registry.db in its folder."""
     path = {"store.path": "{folder}/registry.db"} if store == "sqlite" else {}
-    return rollcall_server.Server(env=env, options={"store.type": store, "server.workers": 1, "server.log_level": "warn",
-                                                    **path, **(options or {})})
+    return rollcall_server.Server(env=env,
+                                  options={"store.type": store, "server.workers": 1, "server.log_level": "warn",
+                                           **path, **(options or {})})
 
 
 def faulty_server(seed, keeps_synced=False, options=None):

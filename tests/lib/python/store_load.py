@@ -1,7 +1,7 @@
 """Writes by several connections, some of them pipelined, each answer noted in a ledger.
 
-Every instance belongs to one connection, so that its ops have an order. A description is made from its version alone, in
-every part of it: what is found after a crash is one of those that were sent, or a mixture."""
+Every instance belongs to one connection, so that its ops have an order. A description is made from its version alone,
+in every part of it: what is found after a crash is one of those that were sent, or a mixture."""
 
 import random
 import selectors
@@ -187,7 +187,8 @@ class Load:
         end = time.monotonic() + deadline
         while any(c.open() for c in self.connections):
             if time.monotonic() > end:
-                raise AssertionError(f"{sum(c.open() for c in self.connections)} requests are not answered after {deadline} s")
+                raise AssertionError(f"{sum(c.open() for c in self.connections)} requests are not answered after "
+                                     f"{deadline} s")
             for c in self.connections:
                 c.flush()
             for event, _ in self.selector.select(0.05):

@@ -1,5 +1,5 @@
-"""Programs that some tests need and that the machine may lack: installed ones, or packages that were unpacked under ROLLCALL_TEST_TOOLS
-(contrib/packages.sh), because to install them would start servers."""
+"""Programs that some tests need and that the machine may lack: installed ones, or packages that were unpacked under
+ROLLCALL_TEST_TOOLS (contrib/packages.sh), because to install them would start servers."""
 
 import glob
 import os
@@ -29,11 +29,12 @@ class Tool:
             pytest.skip(f"{name} is not installed")
         self.env = dict(os.environ)
         if root and self.program.startswith(root + "/"):
-            self.env["LD_LIBRARY_PATH"] = os.pathsep.join(glob.glob(root + "/usr/lib/*-linux-*") + glob.glob(root + "/usr/lib/*-linux-*/systemd"))
+            self.env["LD_LIBRARY_PATH"] = os.pathsep.join(glob.glob(root + "/usr/lib/*-linux-*")
+                                                          + glob.glob(root + "/usr/lib/*-linux-*/systemd"))
 
     def run(self, *args, **kw):
-        return subprocess.run([self.program, *map(str, args)], stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, timeout=PATIENCE_S,
-                              env=self.env, check=False, **kw)
+        return subprocess.run([self.program, *map(str, args)], stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
+                              text=True, timeout=PATIENCE_S, env=self.env, check=False, **kw)
 
     def accepts(self, *args):
         done = self.run(*args)

@@ -11,7 +11,8 @@ def wait_until(condition, deadline=PATIENCE_S, what=None):
     """Calls `condition` until it returns something true, and returns that. Fails after `deadline` seconds.
 
     A sleep that is "long enough" makes a test slow on a good day and wrong on a bad one; a condition with a generous
-    deadline is neither. Exceptions of the condition are not swallowed: a broken condition must not look like a slow server.
+    deadline is neither. Exceptions of the condition are not swallowed: a broken condition must not look like a slow
+    server.
     """
     end = time.monotonic() + deadline
     while True:
@@ -25,8 +26,8 @@ def wait_until(condition, deadline=PATIENCE_S, what=None):
 
 
 def sometimes(attempt, attempts=10, what=None):
-    """Repeats `attempt` until it returns something true, and returns that. For what has its bound in time: a machine that is busy
-    with other things may spoil an attempt, but what is broken fails them all."""
+    """Repeats `attempt` until it returns something true, and returns that. For what has its bound in time: a machine
+    that is busy with other things may spoil an attempt, but what is broken fails them all."""
     for _ in range(attempts):
         if value := attempt():
             return value

@@ -85,7 +85,8 @@ def test_order_random_is_weighted(server):
     assert 650 < seen["10.0.0.1"] < 850  # 750 expected; 100 is more than seven standard deviations
 
 
-@pytest.mark.parametrize("policy,expected", [("nodata", ("NOERROR", 0)), ("nxdomain", ("NOERROR", 0)), ("all", ("NOERROR", 2))])
+@pytest.mark.parametrize("policy,expected",
+                         [("nodata", ("NOERROR", 0)), ("nxdomain", ("NOERROR", 0)), ("all", ("NOERROR", 2))])
 def test_on_empty(server, policy, expected):
     s = server(config=f"[service web]\non_empty = {policy}\n")
     for i in (1, 2):

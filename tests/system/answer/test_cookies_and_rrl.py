@@ -1,5 +1,5 @@
-"""Clients that the server does not know: who brings back a DNS cookie has the address that it says, others get only so many answers over
-UDP, and nobody from far away has names of others looked up here."""
+"""Clients that the server does not know: who brings back a DNS cookie has the address that it says, others get only so
+many answers over UDP, and nobody from far away has names of others looked up here."""
 
 import contextlib
 import os
@@ -123,7 +123,8 @@ def test_knot_knows_our_clients_and_we_know_its(server, tmp_path):
     secret.chmod(0o600)
     (tmp_path / "knot.conf").write_text(KNOT.format(folder=tmp_path, port=port, secret=OLD))
     s, knot = server(options={"dns.cookie_secret_file": secret}), DnsClient(f"127.0.0.1:{port}")
-    process = subprocess.Popen([tool.program, "-c", tmp_path / "knot.conf"], env=tool.env, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+    process = subprocess.Popen([tool.program, "-c", tmp_path / "knot.conf"], env=tool.env, stdout=subprocess.DEVNULL,
+                               stderr=subprocess.DEVNULL)
     try:
         packet = wait_until(lambda: knot.send_udp(with_cookie(OURS).to_wire(), timeout=1), what="knotd answers")
         stranger = dns.message.from_wire(packet)
@@ -172,8 +173,8 @@ def test_a_flood_gets_few_and_short_answers(strict):
 
 
 def test_dig_gets_its_answer_during_a_flood(strict):
-    """Without a cookie by TCP, with one by UDP as soon as it has it. Who comes first in a new second sees neither, so they try until
-    they do."""
+    """Without a cookie by TCP, with one by UDP as soon as it has it. Who comes first in a new second sees neither, so
+    they try until they do."""
     def asks(*options):
         out = strict.dns.dig(NAME, *options)
         assert "\t10.0.0.1\n" in out
@@ -210,8 +211,8 @@ def test_neighbours_are_not_limited(server):
 
 @pytest.mark.skipif(hosts.why_not() is not None or os.geteuid() != 0, reason=hosts.why_not() or "needs root")
 def test_an_open_resolver_is_not_found_here(server):
-    """A probe from an address beyond the server's networks, in namespaces: with the default options names of others are refused, with
-    [dns] allow everything is."""
+    """A probe from an address beyond the server's networks, in namespaces: with the default options names of others are
+    refused, with [dns] allow everything is."""
     here, there = near = hosts.Hosts(2)
     there.run("ip", "address", "add", f"{FAR}/32", "dev", "eth0")
     here.run("ip", "route", "add", FAR, "via", there.address)
@@ -219,20 +220,23 @@ def test_an_open_resolver_is_not_found_here(server):
         with here, Upstream() as u:
             options = {"forward.upstreams": u.address, **ONCE}
             address = f"{here.address}:0"
-            servers = [server(dns=address, options=options), server(dns=address, options={**options, "dns.allow": "10.77.0.0/24"})]
+            servers = [server(dns=address, options=options),
+                       server(dns=address, options={**options, "dns.allow": "10.77.0.0/24"})]
             for s in servers:
                 s.call("REGISTER", "web", "10.0.0.1", 80)
             with there:
                 for s in servers:
                     assert s.ask("www.example.org") == [ADDRESS] and s.ask(NAME) == ["10.0.0.1"]
                     probe = s.dns.dig("-b", FAR, "www.example.org")
-                    assert "status: REFUSED" in probe and "EDE: 18 (Prohibited)" in probe and "recursion requested but not available" in probe
+                    assert "status: REFUSED" in probe and "EDE: 18 (Prohibited)" in probe \
+                        and "recursion requested but not available" in probe
                 assert "10.0.0.1" in servers[0].dns.dig("-b", FAR, NAME, "+short")
                 probe = servers[1].dns.dig("-b", FAR, NAME)
                 assert "status: REFUSED" in probe and "EDE: 18 (Prohibited)" in probe
             assert len(u.queries) == 2
             here.run("ip", "address", "add", FAR_ROUTER, "dev", "eth0")
             with there:  # its network is one of the server's now
-                wait_until(lambda: ADDRESS in servers[0].dns.dig("-b", FAR, "www.example.org"), what="it is no stranger any more")
+                wait_until(lambda: ADDRESS in servers[0].dns.dig("-b", FAR, "www.example.org"),
+                           what="it is no stranger any more")
     finally:
         near.close()

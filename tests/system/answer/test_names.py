@@ -11,7 +11,8 @@ def world(module_server):
     s = module_server(options={"dns.domain": "service.local, svc.internal", "dns.ttl": 5})
     s.call("REGISTER", "User_Service", "10.0.0.1", 8080, "ID", "a", "TAG", "v1", "TAG", "blue", "TTL", "1h",
            "META", "zone", "eu", "META", "color", "dark blue", "PORT", "metrics", 9100, "PORT", "gossip", "7946/udp")
-    s.call("REGISTER", "user-service", "10.0.0.2", 8081, "ID", "b", "TAG", "v2", "TTL", "1h", "WEIGHT", 3, "PRIORITY", 2)
+    s.call("REGISTER", "user-service", "10.0.0.2", 8081, "ID", "b", "TAG", "v2", "TTL", "1h", "WEIGHT", 3, "PRIORITY",
+           2)
     s.call("REGISTER", "user-service", "10.0.0.3,2001:db8::3", 8082, "ID", "c-3", "TAG", "V1", "TTL", "1h")
     s.call("REGISTER", "v6only", "2001:db8::1", 80, "TTL", "1h")
     s.call("REGISTER", "nobody", "10.9.0.1", 80, "ID", "x", "TTL", "1h", "CHECK", "ttl 1h")  # starting
@@ -72,12 +73,14 @@ def test_srv_carries_priority_weight_port_and_target(world):
         assert world.ask(target, "A"), f"{target} dangles"
 
 
-@pytest.mark.parametrize("name", ["user_service", "_user_service._tcp", "_metrics._tcp.user_service", "blue.USER_SERVICE"])
+@pytest.mark.parametrize("name",
+                         ["user_service", "_user_service._tcp", "_metrics._tcp.user_service", "blue.USER_SERVICE"])
 def test_srv_targets_are_host_names_in_the_case_shown(world, name):
     answer = world.query(f"{name}.{D}", "SRV", use_edns=0, payload=1232)
     target = next(r.split()[3] for r in records(answer, "SRV") if r.split()[3].startswith("a."))
     assert target == f"a.User-Service.{D}."
-    assert additional(answer)[target] == world.ask(target, "A") == world.ask(target.replace("-", "_"), "A") == ["10.0.0.1"]
+    assert additional(answer)[target] == world.ask(target, "A") == world.ask(target.replace("-", "_"), "A") == \
+        ["10.0.0.1"]
 
 
 def test_srv_lower_priority_value_comes_first(world):

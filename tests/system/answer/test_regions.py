@@ -1,4 +1,5 @@
-"""Clients of several regions, each with an address of loopback: at home, behind a resolver, without a home any more, after a reload."""
+"""Clients of several regions, each with an address of loopback: at home, behind a resolver, without a home any more,
+after a reload."""
 
 import json
 import re
@@ -72,7 +73,8 @@ def test_a_reload_moves_clients(world):
 
 
 def test_nodes_in_different_regions(cluster):
-    """The same private addresses everywhere: what a node registers is in its region, and its clients find that first, by all ways."""
+    """The same private addresses everywhere: what a node registers is in its region, and its clients find that first,
+    by all ways."""
     c = cluster(nodes=0)
     for i, region in enumerate(("eu", "us")):
         c.add(region, config=f"[region eu]\n[region us]\n[dns]\nregion = {region}\n")
@@ -82,7 +84,8 @@ def test_nodes_in_different_regions(cluster):
         wait_until(lambda n=node: len(n.call("LIST", "web")) == 2)
         assert node.ask("web.service.local", "A") == home
         assert [node.call("PICK", "web")[0] for _ in range(4)] == 4 * home
-    c[1].call("REGISTER", "web", "192.168.0.0", 80, "ADDR", "eu", "203.0.113.0", "TTL", "2m")  # its client goes on elsewhere
+    # its client goes on elsewhere
+    c[1].call("REGISTER", "web", "192.168.0.0", 80, "ADDR", "eu", "203.0.113.0", "TTL", "2m")
     assert c[1].ask("web.service.local", "A") == homes[1]
     c[0].call("DEREGISTER", "web", "192-168-0-0-80")
     wait_until(lambda: c[0].ask("web.service.local", "A") == ["203.0.113.1"])

@@ -1,4 +1,5 @@
-"""The names of addresses: what dig -x and the C library make of registered instances, and what becomes of all other addresses."""
+"""The names of addresses: what dig -x and the C library make of registered instances, and what becomes of all other
+addresses."""
 
 import json
 import os

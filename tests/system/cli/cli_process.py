@@ -9,12 +9,14 @@ from waiting import PATIENCE_S, wait_until
 
 
 class CliProcess:
-    """A context manager; what is left at its end is killed. `registry` in place of the server's own address: any -s value."""
+    """A context manager; what is left at its end is killed. `registry` in place of the server's own address: any -s
+    value."""
 
     def __init__(self, server, *args, registry=None, env=None):
         self.out = tempfile.NamedTemporaryFile("w+", prefix="rollcall-out-")
         self.err = tempfile.NamedTemporaryFile("w+", prefix="rollcall-err-")
-        self.command = [server.client, "-s", registry or f"{server.registry_host}:{server.registry_port}", *map(str, args)]
+        self.command = [server.client, "-s", registry or f"{server.registry_host}:{server.registry_port}",
+                        *map(str, args)]
         self.process = subprocess.Popen(self.command, stdin=subprocess.DEVNULL, stdout=self.out, stderr=self.err,
                                         env={**os.environ, **(env or {})})
 

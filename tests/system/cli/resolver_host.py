@@ -1,7 +1,8 @@
-"""A host with a name server of its own kind, and what it needs around it: a rollcalld with one service, and a name server that knows
-the rest of the world but not that service.
+"""A host with a name server of its own kind, and what it needs around it: a rollcalld with one service, and a name
+server that knows the rest of the world but not that service.
 
-Name servers are started as Debian starts them, but for their own folder; `includes` is the file that an administrator adds."""
+Name servers are started as Debian starts them, but for their own folder; `includes` is the file that an administrator
+adds."""
 
 import json
 import os
@@ -83,7 +84,8 @@ def world(query):
         answer = dns.message.make_response(query, recursion_available=True)
         answer.set_rcode(dns.rcode.NXDOMAIN)
         return answer
-    return found(query) if question.rdtype == dns.rdatatype.A else dns.message.make_response(query, recursion_available=True)
+    return found(query) if question.rdtype == dns.rdatatype.A \
+        else dns.message.make_response(query, recursion_available=True)
 
 
 class ResolverHost(LoneHost):
@@ -91,15 +93,18 @@ class ResolverHost(LoneHost):
         super().__init__(str(folder))
         self.folder = str(folder)
         self._plug_in()
-        self.wrapper[-2] = "mount -t sysfs -o ro sysfs /sys && " + self.wrapper[-2]  # NetworkManager then does not wait for udev
+        # NetworkManager then does not wait for udev
+        self.wrapper[-2] = "mount -t sysfs -o ro sysfs /sys && " + self.wrapper[-2]
         with self:
             self.world = Upstream(world, WORLD, 53)
             self.world.__enter__()
-            self.server = make_server(dns=f"127.0.0.1:{port}", options=options or {"forward.upstreams": WORLD}, through=self.wrapper)
+            self.server = make_server(dns=f"127.0.0.1:{port}", options=options or {"forward.upstreams": WORLD},
+                                      through=self.wrapper)
             self.server.call("REGISTER", "web", SERVICE_ADDRESS, 80, "TTL", 0)
 
     def _plug_in(self):
-        """systemd-resolved asks nobody while there is no network but loopback; BIND listens on addresses that an interface has."""
+        """systemd-resolved asks nobody while there is no network but loopback; BIND listens on addresses that an
+        interface has."""
         self.run("ip", "address", "add", "127.0.0.2/8", "dev", "lo")
         self.run("ip", "link", "add", "eth0", "type", "veth", "peer", "name", "peer")
         self.run("ip", "address", "add", f"{WORLD}/24", "dev", "eth0")
@@ -122,7 +127,9 @@ class ResolverHost(LoneHost):
     def start_resolver(self, name, includes="", excepted=""):
         """unbound, dnsmasq or named on 127.0.0.2. `excepted`: what BIND takes only within its options."""
         file, text = MAIN[name]
-        text = text.replace("INCLUDES", self.write("includes", includes)).replace("FOLDER", self.folder).replace("EXCEPTED", excepted)
+        text = text.replace("INCLUDES",
+                            self.write("includes", includes)).replace("FOLDER",
+                                                                      self.folder).replace("EXCEPTED", excepted)
         process = self.start_logged(name, *ARGUMENTS[name], self.write(file, text))
         self.write("resolv.conf", "nameserver 127.0.0.2\n")
         wait_until(lambda: process.poll() is not None or self.finds(OUTSIDE) == [ADDRESS], what=f"{name} answers")
@@ -130,17 +137,20 @@ class ResolverHost(LoneHost):
         return process
 
     def start_resolved(self, has_dhcp=False):
-        """systemd-resolved; administrators add files to run/systemd/resolved.conf.d, which counts as the one in /etc. Its name server is
-        in such a file, or comes from DHCP by systemd-networkd."""
+        """systemd-resolved; administrators add files to run/systemd/resolved.conf.d, which counts as the one in /etc.
+        Its name server is in such a file, or comes from DHCP by systemd-networkd."""
         dns = f"DNS={WORLD}\n"
         if has_dhcp:
             number = self.output("cat", "/sys/class/net/eth0/ifindex").strip()
-            self.write(f"run/systemd/netif/links/{number}", f"ADMIN_STATE=configured\nOPER_STATE=routable\n{dns}LLMNR=no\nMDNS=no\n")
-        self.write("run/systemd/resolved.conf.d/world.conf", f"[Resolve]\n{'FallbackDNS=' if has_dhcp else dns}\nDNSSEC=yes\n")
+            self.write(f"run/systemd/netif/links/{number}",
+                       f"ADMIN_STATE=configured\nOPER_STATE=routable\n{dns}LLMNR=no\nMDNS=no\n")
+        self.write("run/systemd/resolved.conf.d/world.conf",
+                   f"[Resolve]\n{'FallbackDNS=' if has_dhcp else dns}\nDNSSEC=yes\n")
         self.write("run/dnssec-trust-anchors.d/world.negative", "example.org\nlocal\n")
         process = self.start_logged("systemd-resolved")
         self.write("resolv.conf", "nameserver 127.0.0.53\n")
-        wait_until(lambda: process.poll() is not None or self.finds(OUTSIDE) == [ADDRESS], what="systemd-resolved answers")
+        wait_until(lambda: process.poll() is not None or self.finds(OUTSIDE) == [ADDRESS],
+                   what="systemd-resolved answers")
         assert process.poll() is None, self.log()
         return process
 
@@ -149,11 +159,13 @@ class ResolverHost(LoneHost):
         self.write("run/dbus/config", BUS)
         self.start_logged("dbus-daemon", "--config-file=/run/dbus/config", "--nofork", "--nopidfile")
         wait_until(lambda: os.path.exists(os.path.join(self.folder, "run/dbus/system_bus_socket")), what="a bus")
-        main = self.write("NetworkManager.conf", "[main]\nplugins=keyfile\ndns=default\nrc-manager=file\n[keyfile]\nunmanaged-devices=*\n")
+        main = self.write("NetworkManager.conf",
+                          "[main]\nplugins=keyfile\ndns=default\nrc-manager=file\n[keyfile]\nunmanaged-devices=*\n")
         folder = os.path.dirname(self.write("networkmanager/empty.conf", ""))
         process = self.start_logged("NetworkManager", "--debug", f"--config={main}", f"--config-dir={folder}",
                                     f"--state-file={self.folder}/state", f"--pid-file={self.folder}/pid")
-        wait_until(lambda: process.poll() is not None or "startup complete" in self.log(), what="NetworkManager is there")
+        wait_until(lambda: process.poll() is not None or "startup complete" in self.log(),
+                   what="NetworkManager is there")
         assert process.poll() is None, self.log()
         return process
 
@@ -171,7 +183,8 @@ class ResolverHost(LoneHost):
     def doctor(self, *args):
         """(exit status, findings)"""
         code = 'text=$("$@"); printf "%s\\n" "$text" $?'
-        command = [self.server.client, "-s", f"{self.server.registry_host}:{self.server.registry_port}", "doctor", "--json", *args]
+        command = [self.server.client, "-s", f"{self.server.registry_host}:{self.server.registry_port}", "doctor",
+                   "--json", *args]
         text, status = self.output("sh", "-c", code, "sh", *command).rstrip().rsplit("\n", 1)
         return int(status), json.loads(text)
 

@@ -31,7 +31,8 @@ def test_a_registry_that_began_anew_gets_everything_back(server):
     path, before = backup(s), s.cli("export").stdout
     assert "would register 4 instances" in restore(other, "--dry-run", path) and other.call("LIST") == []
     said = restore(other, path)
-    assert ", of a registry that is no more, or another one\n0 instances are registered already\nregistered 4 instances\n1 of them" in said
+    assert ", of a registry that is no more, or another one\n0 instances are registered already\n" \
+        "registered 4 instances\n1 of them" in said
     assert other.cli("export").stdout == before  # draining too
     assert '"region": "eu", "region_addresses": {"us": "203.0.113.7"}' in before
     assert "4 instances are registered already\nregistered 0 instances\n" in restore(other, path)
@@ -49,7 +50,8 @@ def test_what_was_deregistered_stays_away(server):
     assert said.endswith("again:\n  User_Service 10-0-0-4-80\n  web Two\n")
     assert s.ask("user-service.service.local", "A") == ["10.0.0.9"]
     assert "registered 2 instances" in restore(s, "--deregistered", path)
-    assert sorted(s.ask("user-service.service.local", "A")) == ["10.0.0.4", "10.0.0.9"]  # newer than the backup: left alone
+    # newer than the backup: left alone
+    assert sorted(s.ask("user-service.service.local", "A")) == ["10.0.0.4", "10.0.0.9"]
 
 
 def test_json(server):
@@ -59,7 +61,8 @@ def test_json(server):
     s.call("DEREGISTER", "web", "two")
     first, last = map(json.loads, restore(s, "--json", path).splitlines())
     assert first == {"event": "deregistered", "service": "web", "id": "Two"}
-    assert {**last, "file": 0, "time": 0} == {"event": "restored", "file": 0, "time": 0, "registry": "same", "present": 3,
+    assert {**last, "file": 0, "time": 0} == {"event": "restored", "file": 0, "time": 0, "registry": "same",
+                                              "present": 3,
                                               "registered": 0, "leased": 0, "deregistered": 1, "refused": 0}
     written = json.loads(s.cli("backup", "--json", s.path("other.json")).stdout)
     assert written == {"event": "written", "file": s.path("other.json"), "services": 2, "instances": 3}

@@ -19,8 +19,9 @@ def plain(*args, env=None):
 
 def test_register_is_seen_by_dns(server):
     s = server()
-    done = s.cli("register", "web", "10.0.0.5", "8080", "--ttl", "20s", "--tag", "v2", "--meta", "zone=a=b", "--weight", "3",
-                 "--named-port", "metrics=9100", "--check", "ttl 15s", "--region", "EU-1", "--addr", "office=203.0.113.7")
+    done = s.cli("register", "web", "10.0.0.5", "8080", "--ttl", "20s", "--tag", "v2", "--meta", "zone=a=b",
+                 "--weight", "3", "--named-port", "metrics=9100", "--check", "ttl 15s", "--region", "EU-1",
+                 "--addr", "office=203.0.113.7")
     assert done.stdout == "registered web 10-0-0-5-8080, lease 20s\n"
     s.cli("report", "web", "10-0-0-5-8080", "passing", "all is well")
     assert s.ask("v2.web.service.local", "A") == ["10.0.0.5"]

@@ -15,9 +15,11 @@ from resolver_host import SERVICE, SERVICE_ADDRESS, WORLD, ResolverHost, world
 from upstream import Upstream, failed
 from waiting import wait_until
 
-pytestmark = pytest.mark.skipif(hosts.why_not() is not None or os.geteuid() != 0, reason=f"needs root: {hosts.why_not()}")
+pytestmark = pytest.mark.skipif(hosts.why_not() is not None or os.geteuid() != 0,
+                                reason=f"needs root: {hosts.why_not()}")
 
-RESOLV, HOSTS = "nameserver 127.0.0.1\nsearch service.local\n", "hosts: files mdns4_minimal [NOTFOUND=return] dns myhostname\n"
+RESOLV, HOSTS = "nameserver 127.0.0.1\nsearch service.local\n", \
+    "hosts: files mdns4_minimal [NOTFOUND=return] dns myhostname\n"
 
 
 @pytest.fixture(scope="module")
@@ -29,7 +31,8 @@ def host(module_server, tmp_path_factory):
 
 @pytest.fixture
 def root():
-    """Writes files below a folder, and says where it is. Its path is short: sockets below it have 107 bytes for theirs."""
+    """Writes files below a folder, and says where it is. Its path is short: sockets below it have 107 bytes for
+    theirs."""
     folder = pathlib.Path(tempfile.mkdtemp(prefix="root-", dir="/tmp"))
     (folder / "etc").mkdir()
 
@@ -67,7 +70,8 @@ def test_nothing_is_wrong(host, root):
     (f"nameserver 127.0.0.1\nnameserver {WORLD}\n", "warning",
      f"the name server {WORLD} does not know service.local (NXDOMAIN), and some programs ask all at once"),
     ("nameserver 127.0.0.8\n", "wrong", "the name server 127.0.0.8 does not know service.local: Connection refused"),
-    ("nameserver 127.0.0.1:5300\n", "wrong", "`nameserver 127.0.0.1:5300` is passed over: it should be an address, without a port"),
+    ("nameserver 127.0.0.1:5300\n", "wrong",
+     "`nameserver 127.0.0.1:5300` is passed over: it should be an address, without a port"),
     (RESOLV + "options edns0 ndots:5\n", "warning",
      "ndots:5: names of services are first asked for with each domain of `search` behind them"),
 ])
@@ -96,7 +100,8 @@ def test_systemd_resolved_decides_behind_the_back_of_resolv_conf(host, root):
 
 def test_an_old_entry_in_hosts(host, root):
     folder = root(hosts=f"127.0.0.1 localhost\n10.0.0.1 old {SERVICE.upper()} # since 2019\n")
-    assert findings(host, folder) == {"hosts": ("wrong", f"/etc/hosts says that {SERVICE} is 10.0.0.1, and DNS is not asked")}
+    assert findings(host,
+                    folder) == {"hosts": ("wrong", f"/etc/hosts says that {SERVICE} is 10.0.0.1, and DNS is not asked")}
     assert "hosts" not in findings(host, folder, "other")
 
 
@@ -110,10 +115,12 @@ def test_nscd_keeps_names(host, root):
 def test_the_only_name_server_does_not_forward(host, root, server):
     with host:
         other = server(dns="127.0.0.7:53", options={"forward.upstreams": "no"})
-    status, found = host.doctor("--root", root(resolv="nameserver 127.0.0.7\n"), "-s", f"127.0.0.1:{other.registry_port}")
+    status, found = host.doctor("--root", root(resolv="nameserver 127.0.0.7\n"),
+                                "-s", f"127.0.0.1:{other.registry_port}")
     assert status == 1
     wrong = next(f for f in found if f["state"] == "wrong")
-    assert wrong["check"] == "outside" and "REFUSED, EDE 20" in wrong["what"] and "\n[forward]\nupstreams = " in wrong["lines"]
+    assert wrong["check"] == "outside" and "REFUSED, EDE 20" in wrong["what"] \
+        and "\n[forward]\nupstreams = " in wrong["lines"]
 
 
 def test_the_root_is_unknown_in_a_closed_network(host, root, server):
@@ -168,8 +175,10 @@ def test_the_server_is_found_by_its_dns(host):
     host.write("resolv.conf", RESOLV)
     status, found = host.doctor("-s", "127.0.0.1:1", "web")
     assert status == 0, found
-    assert found[0]["state"] == "warning" and found[0]["what"].endswith("Connection refused; but one answers DNS on 127.0.0.1")
-    assert texts(found, "lookup") == [f"programs find {SERVICE}: {SERVICE_ADDRESS}", f"programs find web: {SERVICE_ADDRESS}"]
+    assert found[0]["state"] == "warning" \
+        and found[0]["what"].endswith("Connection refused; but one answers DNS on 127.0.0.1")
+    assert texts(found, "lookup") == [f"programs find {SERVICE}: {SERVICE_ADDRESS}",
+                                      f"programs find web: {SERVICE_ADDRESS}"]
 
 
 def test_only_the_dns_of_the_server_can_be_reached(host):
@@ -200,7 +209,8 @@ def test_it_answers_on_another_loopback_address_only(host, root, server, registr
 def test_resolv_conf_knows_no_ports(host, root, server):
     with host:
         other = server(dns="127.0.0.9:5300", dev=False)
-    status, found = host.doctor("--root", root(resolv="nameserver 127.0.0.9\n"), "-s", f"127.0.0.1:{other.registry_port}")
+    status, found = host.doctor("--root", root(resolv="nameserver 127.0.0.9\n"),
+                                "-s", f"127.0.0.1:{other.registry_port}")
     assert status == 1
     wrong = next(f for f in found if f["state"] == "wrong")
     assert wrong["lines"] == "[dns]\nlisten = 127.0.0.9:5300, 127.0.0.9:53\n"
@@ -221,17 +231,21 @@ def test_a_server_for_trying_reads_a_file_if_it_is_told_to(host, root, server):
 ])
 def test_this_host_may_not_ask(host, root, server, section, check, lines):
     with host:
-        other = server(dns="127.0.0.8:53", config="", dev=False, options={"forward.upstreams": WORLD, f"{section}.allow": "192.0.2.0/24"})
-    status, found = host.doctor("--root", root(resolv="nameserver 127.0.0.8\n"), "-s", f"127.0.0.1:{other.registry_port}")
+        other = server(dns="127.0.0.8:53", config="", dev=False,
+                       options={"forward.upstreams": WORLD, f"{section}.allow": "192.0.2.0/24"})
+    status, found = host.doctor("--root", root(resolv="nameserver 127.0.0.8\n"),
+                                "-s", f"127.0.0.1:{other.registry_port}")
     assert status == 1
     wrong = next(f for f in found if f["state"] == "wrong")
-    assert wrong["check"] == check and wrong["lines"].endswith(lines) and wrong["command"] == "systemctl reload rollcalld"
+    assert wrong["check"] == check and wrong["lines"].endswith(lines) \
+        and wrong["command"] == "systemctl reload rollcalld"
     assert wrong["file"] == other.path("rollcalld.conf")
 
 
 def test_etcd_is_gone(cluster, server, root):
     c = cluster(nodes=1)
-    alone = server(options={"etcd.endpoints": c.etcd.endpoints, "etcd.import": "plain:/theirs", "etcd.export": "plain:/ours"})
+    alone = server(options={"etcd.endpoints": c.etcd.endpoints, "etcd.import": "plain:/theirs",
+                            "etcd.export": "plain:/ours"})
 
     def doctor(node):
         done = node.cli("doctor", "--json", "--root", root(), check=False)
@@ -273,7 +287,8 @@ def test_names_as_dig_prints_them(host):
     assert status == 0 and texts(found, "lookup") == [f"programs find {SERVICE}: {SERVICE_ADDRESS}"]
 
 
-@pytest.mark.parametrize("args", [["we b"], ["web..service.local"], ["."], ["--domain", "a b"], ["--root", "/no/such/folder"]])
+@pytest.mark.parametrize("args",
+                         [["we b"], ["web..service.local"], ["."], ["--domain", "a b"], ["--root", "/no/such/folder"]])
 def test_a_wrong_command_line(host, args):
     done = host.server.cli("doctor", *args, check=False)
     assert (done.returncode, done.stdout) == (2, "")
@@ -298,7 +313,8 @@ def test_programs_are_told_something_else(host):
 def test_programs_are_told_of_another_region(host, server):
     """As by a resolver that is there; here /etc/hosts plays it."""
     with host:
-        other = server(dns="127.0.0.8:53", options={"dns.region": "eu", "region eu.subnets": "10.1.0.0/16", "region us.subnets": "10.2.0.0/16"})
+        other = server(dns="127.0.0.8:53", options={"dns.region": "eu", "region eu.subnets": "10.1.0.0/16",
+                                                    "region us.subnets": "10.2.0.0/16"})
         other.call("REGISTER", "web", "10.1.0.1", 80)
         other.call("REGISTER", "web", "10.2.0.1,2001:db8::1", 80)
         assert other.ask(SERVICE) == ["10.1.0.1"]

@@ -1,5 +1,6 @@
-"""What `rollcall doctor` advises mends the host: a resolver that knows nothing of rollcalld, the advice, its file in place, and
-programs find services and everything else. The files are those of contrib/resolver, which are tested here with them."""
+"""What `rollcall doctor` advises mends the host: a resolver that knows nothing of rollcalld, the advice, its file in
+place, and programs find services and everything else. The files are those of contrib/resolver, which are tested here
+with them."""
 
 import os
 import re
@@ -15,7 +16,8 @@ from upstream import ADDRESS
 from waiting import wait_until
 
 SNIPPETS = source_path("contrib/resolver")
-pytestmark = pytest.mark.skipif(hosts.why_not() is not None or os.geteuid() != 0, reason=f"needs root: {hosts.why_not()}")
+pytestmark = pytest.mark.skipif(hosts.why_not() is not None or os.geteuid() != 0,
+                                reason=f"needs root: {hosts.why_not()}")
 
 
 def snippet(name):
@@ -53,7 +55,8 @@ def assert_well(host):
     assert host.finds(OUTSIDE) == [ADDRESS]
 
 
-@pytest.mark.parametrize("program, file", [("unbound", "unbound.conf"), ("dnsmasq", "dnsmasq.conf"), ("named", "bind.conf")])
+@pytest.mark.parametrize("program, file",
+                         [("unbound", "unbound.conf"), ("dnsmasq", "dnsmasq.conf"), ("named", "bind.conf")])
 def test_a_resolver_of_the_host(host, program, file):
     Tool(program)
     h = host(port=5300)
@@ -72,18 +75,22 @@ def test_a_resolver_of_the_host(host, program, file):
 
 @pytest.mark.parametrize("has_dhcp", [False, True], ids=["own servers", "servers by DHCP"])
 def test_systemd_resolved(host, has_dhcp):
-    """With DHCP rollcalld takes its upstreams from the system, as it does by default. That is systemd-resolved itself, and names that do not
-    exist, which this one asks everybody for, must not go in circles."""
+    """With DHCP rollcalld takes its upstreams from the system, as it does by default. That is systemd-resolved itself,
+    and names that do not exist, which this one asks everybody for, must not go in circles."""
     Tool("systemd-resolved")
     h = host(options={"forward.upstreams": "/etc/resolv.conf"} if has_dhcp else None)
     process = h.start_resolved(has_dhcp)
     found = advice(h)
-    assert (found["file"], found["lines"]) == ("/etc/systemd/resolved.conf.d/zz-rollcall.conf", snippet("resolved.conf"))
+    assert (found["file"], found["lines"]) == ("/etc/systemd/resolved.conf.d/zz-rollcall.conf",
+                                               snippet("resolved.conf"))
     process.kill()
     process.wait()
     h.write("run/systemd/resolved.conf.d/zz-rollcall.conf", found["lines"])
     h.start_resolved(has_dhcp)
-    forward = lambda: h.server.call("INFO", "forward")
+
+    def forward():
+        return h.server.call("INFO", "forward")
+
     wait_until(lambda: str(forward().get("upstream_0")).find(f"{WORLD}:53") > 0, what="rollcalld knows whom to ask")
     assert_well(h)
     assert h.finds("nobody.example.org") == [] and forward()["failed"] == 0, forward()

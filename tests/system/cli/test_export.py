@@ -21,10 +21,12 @@ def idle(module_server):
 
 def fill(s):
     """Instances of every kind, most of them served."""
-    s.call("REGISTER", "user_service", "10.0.0.5", 8080, "TTL", "90500ms", "TAG", "v_2", "TAG", 'a"b;{', "META", "k", 'x"\n;}',
-           "META", "empty", "", "WEIGHT", 65535, "PORT", "dns", "53/udp", "PORT", "dns", 53, "PORT", "metrics", 9100)
+    s.call("REGISTER", "user_service", "10.0.0.5", 8080, "TTL", "90500ms", "TAG", "v_2", "TAG", 'a"b;{', "META", "k",
+           'x"\n;}', "META", "empty", "", "WEIGHT", 65535, "PORT", "dns", "53/udp", "PORT", "dns", 53, "PORT",
+           "metrics", 9100)
     s.call("REGISTER", "user_service", "2001:db8::1", 8080, "ID", "six", "TTL", 0, "PRIORITY", 3)
-    s.call("REGISTER", "web", "10.0.0.6,2001:db8::6", 80, "TTL", "1h", "WEIGHT", 7, "TAG", "blue", "PORT", "metrics", 9101)
+    s.call("REGISTER", "web", "10.0.0.6,2001:db8::6", 80, "TTL", "1h", "WEIGHT", 7, "TAG", "blue", "PORT", "metrics",
+           9101)
     s.call("REGISTER", "web", "10.0.0.7", 81, "TTL", 0, "CHECK", "ttl 15s", "CHECK", "tcp://:1 interval=1h fall=100")
     s.call("REGISTER", "Billing", "10.0.0.8", 82, "TTL", 0)
 
@@ -82,7 +84,8 @@ def test_a_draining_instance_drains_after_an_import_too(server):
     assert '"10-0-0-1-80"' in text
     other.cli("import", "-", stdin=text)
     assert written(other) == text and other.ask("web.service.local", "A") == []
-    assert written(s, "--format", "nginx").endswith("upstream web {\n    server 127.0.0.1:1 down; # there is nobody\n}\n")
+    assert written(s,
+                   "--format", "nginx").endswith("upstream web {\n    server 127.0.0.1:1 down; # there is nobody\n}\n")
     assert "server 10.0.0.1:80 weight=1 down;" in written(s, "--format", "nginx", "--all")
 
 
@@ -105,7 +108,7 @@ def test_prometheus_gets_a_list_of_groups(server):
     fill(s)
     groups = json.loads(written(s, "--format", "prometheus"))
     assert sorted(t for g in groups for t in g["targets"]) == ["10.0.0.5:8080", "10.0.0.6:80", "10.0.0.8:82",
-                                                              "[2001:db8::1]:8080"]
+                                                               "[2001:db8::1]:8080"]
     for group in groups:
         assert set(group) == {"targets", "labels"}
         for name, value in group["labels"].items():
@@ -120,7 +123,8 @@ def test_the_zone_says_what_dns_says(server):
     s = server(domain="example.internal", options={"dns.domain": "example.internal"})
     fill(s)
     zone = written(s, "--format", "zone", "--domain", "example.internal.", "--zone-ttl", "30s", "--ns", "ns.elsewhere")
-    names = ("web", "_web._tcp", "blue.web", "_metrics._tcp.user_service", "user_service", "v_2.user-service", "six.user-service")
+    names = ("web", "_web._tcp", "blue.web", "_metrics._tcp.user_service", "user_service", "v_2.user-service",
+             "six.user-service")
     z = dns.zone.from_text(zone, origin="example.internal.", relativize=False)
     for name in names:
         for kind in ("A", "AAAA", "SRV", "TXT"):
@@ -134,7 +138,8 @@ def test_the_zone_says_what_dns_says(server):
 # ── files ──
 
 def written_when(path):
-    """Which file it is, and when it was last written or changed. Not when it was read: that is what a comparison does."""
+    """Which file it is, and when it was last written or changed. Not when it was read: that is what a comparison
+    does."""
     seen = os.stat(path)
     return seen.st_ino, seen.st_mode, seen.st_size, seen.st_mtime_ns, seen.st_ctime_ns
 
@@ -269,7 +274,8 @@ def test_import_registers_all_or_says_why_not(server):
     assert s.cli("import", "--dry-run", s.path("good.json")).stdout.startswith("the file is right: 2 instances\n")
     assert s.call("LIST") == []
     done = s.cli("import", s.path("good.json"), "--json")
-    assert json.loads(done.stdout) == {"event": "imported", "file": s.path("good.json"), "instances": 2, "leased": 1, "refused": 0}
+    assert json.loads(done.stdout) == {"event": "imported", "file": s.path("good.json"), "instances": 2, "leased": 1,
+                                       "refused": 0}
     assert [i["lease"] for i in json.loads(s.cli("ls", "web", "--json").stdout)] == [0, 600]
     s.cli("import", s.path("good.json"), "--ttl", "0")
     assert [i["lease"] for i in json.loads(s.cli("ls", "web", "--json").stdout)] == [0, 0]
@@ -313,7 +319,8 @@ def test_import_says_what_it_cannot_read(idle):
                  check=False).returncode == UNREACHABLE
     done = s.cli("import", "-", stdin='{"services": {"web": [{"port": 80}]}}', check=False)
     assert done.returncode == REFUSED and '"address" is missing; --address' in done.stderr
-    assert s.cli("import", "-n", "-", "--address", "10.0.0.1", stdin='{"services": {"web": [{"port": 80}]}}').returncode == 0
+    assert s.cli("import", "-n", "-", "--address", "10.0.0.1",
+                 stdin='{"services": {"web": [{"port": 80}]}}').returncode == 0
 
 
 @pytest.mark.seconds(300)

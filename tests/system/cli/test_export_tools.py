@@ -1,7 +1,7 @@
 """What the programs say for which the files of `rollcall export` are.
 
-ldns-read-zone is there for other tests, too. named-checkzone, haproxy and nginx are used where they are installed, or under
-ROLLCALL_TEST_TOOLS, a folder with unpacked packages: to install them would start servers.
+ldns-read-zone is there for other tests, too. named-checkzone, haproxy and nginx are used where they are installed, or
+under ROLLCALL_TEST_TOOLS, a folder with unpacked packages: to install them would start servers.
 """
 
 import pytest
@@ -14,9 +14,10 @@ def full(module_server):
     """A server with all that is hard on a file."""
     s = module_server()
     nasty = 'x"\n\\; } {$(id) #'
-    s.call("REGISTER", "user_service", "10.0.0.5", 8080, "TTL", 0, "TAG", "v_2", "TAG", 'a"b;{', "META", "k", nasty, "META",
-           'k"2', "\x7f\u00e4", "WEIGHT", 65535, "PORT", "dns", "53/udp", "PORT", "dns", 53)
-    s.call("REGISTER", "user_service", "2001:db8::1", 8080, "ID", "six", "TTL", 0, "PRIORITY", 3, "META", "k", "v" * 250)
+    s.call("REGISTER", "user_service", "10.0.0.5", 8080, "TTL", 0, "TAG", "v_2", "TAG", 'a"b;{', "META", "k", nasty,
+           "META", 'k"2', "\x7f\u00e4", "WEIGHT", 65535, "PORT", "dns", "53/udp", "PORT", "dns", 53)
+    s.call("REGISTER", "user_service", "2001:db8::1", 8080, "ID", "six", "TTL", 0, "PRIORITY", 3, "META", "k",
+           "v" * 250)
     s.call("REGISTER", "web", "10.0.0.6,2001:db8::6", 80, "TTL", 0, "WEIGHT", 7, "TAG", "blue", "ID", "a")
     s.call("REGISTER", "web", "10.0.0.6", 81, "TTL", 0, "ID", "b", "TAG", "blue")
     s.call("REGISTER", "n" * 62, "10.0.0.9", 81, "TTL", 0, "ID", "i" * 63)
@@ -46,20 +47,22 @@ def test_bind_takes_the_zone(full):
 
 def test_haproxy_takes_its_file(full):
     tool = Tool("haproxy")
-    full.write("main.cfg", "defaults\n    mode http\n    timeout connect 1s\n    timeout client 1s\n    timeout server 1s\n"
-                           "frontend f\n    bind 127.0.0.1:1\n    default_backend user_service\n"
-                           "    use_backend nobody if { path /nobody }\n")
+    full.write("main.cfg",
+               "defaults\n    mode http\n    timeout connect 1s\n    timeout client 1s\n    timeout server 1s\n"
+               "frontend f\n    bind 127.0.0.1:1\n    default_backend user_service\n"
+               "    use_backend nobody if { path /nobody }\n")
     for args in ((), ("--all",)):
         tool.accepts("-c", "-f", full.path("main.cfg"), "-f", export(full, "haproxy", *args))
 
 
 def test_nginx_takes_its_file(full):
     tool = Tool("nginx")
-    paths = "".join(f"    {kind}_temp_path {full.folder};\n" for kind in ("client_body", "proxy", "fastcgi", "uwsgi", "scgi"))
+    paths = "".join(f"    {kind}_temp_path {full.folder};\n"
+                    for kind in ("client_body", "proxy", "fastcgi", "uwsgi", "scgi"))
     for args in ((), ("--all",)):
         full.write("nginx-main.conf",
-                   f"pid {full.folder}/nginx.pid;\nerror_log stderr;\nevents {{}}\nhttp {{\n    access_log off;\n{paths}"
-                   f"    include {export(full, 'nginx', *args)};\n"
+                   f"pid {full.folder}/nginx.pid;\nerror_log stderr;\nevents {{}}\n"
+                   f"http {{\n    access_log off;\n{paths}    include {export(full, 'nginx', *args)};\n"
                    f"    server {{\n        listen unix:{full.folder}/nginx.sock;\n"
                    "        location / { proxy_pass http://user_service; }\n"
                    "        location /nobody { proxy_pass http://nobody; }\n    }\n}\n")

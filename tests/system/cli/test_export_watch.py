@@ -231,7 +231,8 @@ def test_a_command_that_fails_is_said_and_the_next_change_runs_it_again(server):
 def test_a_signal_ends_the_command_too(server):
     s = server()
     register(s, 1)
-    with export(s, s.path("hosts"), "--format", "hosts", "--", "sh", "-c", f"echo > {s.path('begun')}; exec sleep 60") as p:
+    with export(s, s.path("hosts"), "--format", "hosts", "--", "sh",
+                "-c", f"echo > {s.path('begun')}; exec sleep 60") as p:
         wait_until(lambda: os.path.exists(s.path("begun")))
         assert p.end(signal.SIGTERM) == 0
 

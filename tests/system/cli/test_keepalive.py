@@ -54,7 +54,8 @@ def test_keep_outlives_the_server(server):
 
 
 def test_keep_goes_to_another_server(server):
-    """Of a list, as nodes of a cluster are given: one is killed, one is silent, each time the next one gets the instance."""
+    """Of a list, as nodes of a cluster are given: one is killed, one is silent, each time the next one gets the
+    instance."""
     one, other, third = server(), server(), server()
     with CliProcess(one, "register", "--keep", "web", "10.0.0.1", "80", "--ttl", "3s",
                     registry=",".join(map(address_of, (one, other, third)))) as cli:
@@ -214,5 +215,6 @@ def test_output_that_cannot_be_written_is_an_error(server, verb):
     s = server()
     s.call("REGISTER", "web", "10.0.0.1", 80)
     with open("/dev/full", "w") as full:
-        done = subprocess.run([s.client, "-s", address_of(s), *verb], stdout=full, stderr=subprocess.PIPE, text=True, timeout=PATIENCE_S)
+        done = subprocess.run([s.client, "-s", address_of(s), *verb], stdout=full, stderr=subprocess.PIPE, text=True,
+                              timeout=PATIENCE_S)
     assert done.returncode == 1 and "cannot write" in done.stderr

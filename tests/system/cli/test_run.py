@@ -75,7 +75,8 @@ def test_its_lease_is_renewed(server):
 def test_its_own_end_deregisters_it_at_once(server):
     s = server()
     port = free_port()
-    program = ["sh", "-c", f"{sys.executable} -c \"import socket; socket.create_server(('127.0.0.1', {port})).accept()\"; exit 3"]
+    program = ["sh", "-c",
+               f"{sys.executable} -c \"import socket; socket.create_server(('127.0.0.1', {port})).accept()\"; exit 3"]
     with run(s, "--ttl", "1h", program=program, port=port) as cli:
         assert cli.end() in (0, 3)  # the first connection, which looks for the port, ends it
     assert s.ask("web.service.local", "A") == []

@@ -1,10 +1,11 @@
-"""A backend that says who it is to whatever program comes: by HTTP, SSH's first line, PostgreSQL's protocol and gRPC, each on its
-usual port.
+"""A backend that says who it is to whatever program comes: by HTTP, SSH's first line, PostgreSQL's protocol and gRPC,
+each on its usual port.
 
     python3 greeter.py ADDRESS      prints "ready" when it listens
 
-It says its address. What it says by HTTP is a metric, too, so that Prometheus understands it. On SIGTERM it ends as far as its clients
-are concerned, but stays to tell who comes too late: one that found nobody would quietly go to another backend."""
+It says its address. What it says by HTTP is a metric, too, so that Prometheus understands it. On SIGTERM it ends as far
+as its clients are concerned, but stays to tell who comes too late: one that found nobody would quietly go to another
+backend."""
 
 import asyncio
 import contextlib
@@ -41,7 +42,8 @@ class Greeter:
         ready = message(b"Z", b"I")
         writer.write(message(b"R", struct.pack("!I", 0)) + ready)
         row = (message(b"T", struct.pack("!H4sIHIhih", 1, b"who", 0, 0, 25, -1, -1, 0)) +
-               message(b"D", struct.pack("!HI", 1, len(self.address)) + self.address) + message(b"C", b"SELECT 1\0") + ready)
+               message(b"D", struct.pack("!HI", 1, len(self.address)) + self.address) + message(b"C", b"SELECT 1\0")
+               + ready)
         while (await reader.read(4096))[:1] == b"Q":
             writer.write(row)
 

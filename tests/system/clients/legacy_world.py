@@ -1,6 +1,6 @@
-"""What a program finds around it on a host of a company that has rollcalld: a name server, a resolver behind it that knows the rest of
-the world, a web server out there, and a service whose backends come and go. Programs that stay and resolve names by themselves
-(DAEMONS) run with the examples that users get (contrib/clients)."""
+"""What a program finds around it on a host of a company that has rollcalld: a name server, a resolver behind it that
+knows the rest of the world, a web server out there, and a service whose backends come and go. Programs that stay and
+resolve names by themselves (DAEMONS) run with the examples that users get (contrib/clients)."""
 
 import json
 import os
@@ -90,7 +90,8 @@ DAEMONS = {
     "unbound": ["-d", "-c", "FOLDER/unbound.conf"],
     "nginx": ["-e", "stderr", "-c", "FOLDER/nginx-main.conf"],
     "haproxy": ["-db", "-f", "FOLDER/haproxy-main.cfg", "-f", "FOLDER/haproxy.cfg"],
-    "prometheus": ["--config.file=FOLDER/prometheus.yml", "--storage.tsdb.path=FOLDER/prometheus", "--web.listen-address=127.0.0.1:8100"],
+    "prometheus": ["--config.file=FOLDER/prometheus.yml", "--storage.tsdb.path=FOLDER/prometheus",
+                   "--web.listen-address=127.0.0.1:8100"],
     "nscd": ["-F", "-f", "FOLDER/nscd.conf"],
     "systemd-resolved": [],
 }
@@ -112,7 +113,8 @@ class World:
     def start(self):
         self._plug_in()
         with self.host:
-            self.server = self.make_server(dns="127.0.0.1:53", options={"forward.upstreams": "127.0.0.2", "dns.ttl": "1s"})
+            self.server = self.make_server(dns="127.0.0.1:53",
+                                           options={"forward.upstreams": "127.0.0.2", "dns.ttl": "1s"})
         self._write_files()
         self._greet(OUTSIDE_ADDRESS)
         for _ in range(3):
@@ -136,14 +138,17 @@ class World:
         return path
 
     def _write_files(self):
-        files = {"unbound.conf": UNBOUND, "nginx-main.conf": NGINX, "nginx.conf": example("nginx.conf"), "haproxy-main.cfg": HAPROXY,
-                 "haproxy.cfg": example("haproxy.cfg"), "nscd.conf": NSCD, "nscd/empty": "", "run/systemd/resolved.conf.d/lone.conf": RESOLVED,
+        files = {"unbound.conf": UNBOUND, "nginx-main.conf": NGINX, "nginx.conf": example("nginx.conf"),
+                 "haproxy-main.cfg": HAPROXY,
+                 "haproxy.cfg": example("haproxy.cfg"), "nscd.conf": NSCD, "nscd/empty": "",
+                 "run/systemd/resolved.conf.d/lone.conf": RESOLVED,
                  "prometheus.yml": example("prometheus.yml").replace("15s", "1s") + PROMETHEUS}
         for name, text in files.items():
             self.write(name, text)
 
     def _start(self, name, args):
-        command = ["sh", "-c", f'{SEES_NSCD} && exec "$@"', "sh", tools.find(name), *args] if name == "nscd" else [name, *args]
+        command = ["sh", "-c", f'{SEES_NSCD} && exec "$@"', "sh", tools.find(name), *args] \
+            if name == "nscd" else [name, *args]
         with open(os.path.join(self.folder, f"{name}.log"), "wb") as log:
             self.host.start(*self.filled(command), stdout=log, stderr=log)
 

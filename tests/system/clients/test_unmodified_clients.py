@@ -1,5 +1,6 @@
-"""Programs that know nothing of rollcall, on a host whose resolv.conf names rollcalld and nobody else: each reaches a service, follows
-when all its backends are replaced, and reaches the rest of the world. Those that ask all the time lose no request meanwhile."""
+"""Programs that know nothing of rollcall, on a host whose resolv.conf names rollcalld and nobody else: each reaches a
+service, follows when all its backends are replaced, and reaches the rest of the world. Those that ask all the time lose
+no request meanwhile."""
 
 import contextlib
 import importlib.util
@@ -64,8 +65,8 @@ LOADS = {  # who asks how often while backends are replaced
     "curl": (10000, [*PACE, "-H", "Connection: close", "--resolve", f"-{SERVICE}:80", f"http://{SERVICE}/?[1-COUNT]"]),
     "haproxy": (10000, [*PACE, "http://127.0.0.1:8090/?[1-COUNT]"]),
     "nginx": (3000, [*PACE, "http://127.0.0.1:8080/?[1-COUNT]"]),
-    "java": (500, ["java", "-XX:TieredStopAtLevel=1", "-Dsun.net.inetaddr.ttl=1", "-Dhttp.keepAlive=false", "FOLDER/Fetch.java",
-                   f"http://{SERVICE}/", "COUNT"]),
+    "java": (500, ["java", "-XX:TieredStopAtLevel=1", "-Dsun.net.inetaddr.ttl=1",
+                   "-Dhttp.keepAlive=false", "FOLDER/Fetch.java", f"http://{SERVICE}/", "COUNT"]),
     "grpc": (500, ["env", "GRPC_DNS_RESOLVER=ares", sys.executable, "-c", GRPC, SERVICE, "COUNT"]),
 }
 
@@ -119,7 +120,8 @@ def heard(world):
         count, command = LOADS[name]
         heard[name] = world.write(f"{name}.heard", "")
         with open(heard[name], "wb") as log:
-            loads.append(world.host.start(*world.filled(w.replace("COUNT", str(count)) for w in command), stdout=log, stderr=log))
+            loads.append(world.host.start(*world.filled(w.replace("COUNT", str(count)) for w in command), stdout=log,
+                                          stderr=log))
     while old & set(world.backends) or any(load.poll() is None for load in loads):
         world.replace()
     return {name: Path(path).read_text(encoding="utf-8").splitlines() for name, path in heard.items()}

@@ -42,7 +42,8 @@ def test_a_lease_is_renewed_at_any_node(cluster):
     def renews():
         node = next(turns)
         time.sleep(0.2)
-        return node.cli("renew", "web", "10-0-0-1-80", check=False).returncode == 0 and node.ask("web.service.local", "A") == ["10.0.0.1"]
+        return node.cli("renew", "web", "10-0-0-1-80", check=False).returncode == 0 \
+            and node.ask("web.service.local", "A") == ["10.0.0.1"]
 
     def figures():
         return [(info(n)["cluster_writes"], info(n)["nodes_unanswered"]) for n in c]
@@ -106,7 +107,8 @@ def test_a_restarted_node_finds_its_instances(cluster):
 
 
 def test_renewals_even_the_shares_out(cluster):
-    """One node has all, as after a restart of the others. Once the other one has its share renewals write nothing again."""
+    """One node has all, as after a restart of the others. Once the other one has its share renewals write nothing
+    again."""
     c = cluster(nodes=2)
     ids = [f"i{n}" for n in range(300)]
     for n, id in enumerate(ids):
@@ -207,7 +209,8 @@ def test_status_and_ls_know_of_all(cluster):
     assert [m["version"].split(".")[0] for m in status["members"]] == ["3"] and status["warnings"] == []
     assert [(n["name"], n["live"], n["instances"]) for n in status["nodes"]] == [("n0", 1, 1), ("n1", 1, 0)]
     shown = c[1].cli("status", "cluster").stdout
-    assert re.search(r"^n0 +127\.0\.0\.1:\d+ +live(, leader)? +1$", shown, re.M) and shown.count("live, leader") == 1, shown
+    assert re.search(r"^n0 +127\.0\.0\.1:\d+ +live(, leader)? +1$", shown, re.M) and shown.count("live, leader") == 1, \
+        shown
 
 
 def test_ls_does_not_wait_for_an_owner_that_stands_still(cluster):
@@ -229,7 +232,8 @@ def test_status_warns_of_a_full_etcd(cluster):
     c = cluster(nodes=1, options={"etcd.quota": "1m", "etcd.compact": 0})
     for i in range(60):
         c.etcd.ctl("put", f"/other/{i}", "x" * 20000)
-    wait_until(lambda: len(json.loads(c[0].cli("--json", "status").stdout)["cluster"]["warnings"]) == 2, what="two warnings")
+    wait_until(lambda: len(json.loads(c[0].cli("--json", "status").stdout)["cluster"]["warnings"]) == 2,
+               what="two warnings")
     shown = c[0].cli("status").stdout
     assert "warning: no node compacts etcd" in shown
     assert re.search(r"^warning: etcd 127\.0\.0\.1:\d+ has used \d+ % of its quota", shown, re.M)
@@ -238,7 +242,8 @@ def test_status_warns_of_a_full_etcd(cluster):
 
 def test_changes_have_the_same_revisions_everywhere(cluster):
     c = cluster(nodes=2)
-    with RespClient((c[0].registry_host, c[0].registry_port)) as a, RespClient((c[1].registry_host, c[1].registry_port)) as b:
+    with RespClient((c[0].registry_host, c[0].registry_port)) as a, \
+            RespClient((c[1].registry_host, c[1].registry_port)) as b:
         for client in (a, b):
             assert client.call("WATCH") == "OK"
             assert client.read()[0] == "live"
@@ -262,7 +267,8 @@ def test_passwords_keep_nodes_not_apart(cluster):
     """Clients need the password of the protocol, nodes know each other by etcd."""
     c = cluster(nodes=0)
     for name, password in (("a", "sesame"), ("b", "open")):
-        c.add(name, files={"password": password + "\n"}, options={"registry.password_file": "{folder}/password"}, start=False)
+        c.add(name, files={"password": password + "\n"}, options={"registry.password_file": "{folder}/password"},
+              start=False)
         os.chmod(c.nodes[-1].path("password"), 0o600)
         c.nodes[-1].start()
     a, b = c[0].redis(password="sesame"), c[1].redis(password="open")
@@ -340,7 +346,8 @@ def test_a_consistent_list_keeps_its_place(cluster):
         for i in range(20):
             c[0].call("REGISTER", "web", "10.0.0.1", 1000 + i)
             client.send_raw(b"".join(encode(*words) for words in (
-                ("PING",), ("LIST", "web", "CONSISTENT"), ("RENEW", "web", f"10-0-0-1-{1000 + i}"), ("LIST", "consistent"), ("PING", "x"))))
+                ("PING",), ("LIST", "web", "CONSISTENT"), ("RENEW", "web", f"10-0-0-1-{1000 + i}"),
+                ("LIST", "consistent"), ("PING", "x"))))
             assert client.read() == "PONG"
             assert len(client.read()) == i + 1
             assert client.read() == LEASE_S
@@ -358,8 +365,8 @@ def make_certificates(folder):
         f.write("subjectAltName=IP:127.0.0.1\nextendedKeyUsage=serverAuth,clientAuth\n")
     for name in ("server", "client"):
         openssl("req", *key, "-keyout", f"{name}.key", "-out", f"{name}.csr", "-subj", f"/CN={name}")
-        openssl("x509", "-req", "-in", f"{name}.csr", "-CA", "ca.pem", "-CAkey", "ca.key", "-CAcreateserial", "-days", "2", "-out",
-                f"{name}.pem", "-extfile", "names")
+        openssl("x509", "-req", "-in", f"{name}.csr", "-CA", "ca.pem", "-CAkey", "ca.key", "-CAcreateserial",
+                "-days", "2", "-out", f"{name}.pem", "-extfile", "names")
 
 
 def test_etcd_may_speak_tls(cluster, tmp_path):

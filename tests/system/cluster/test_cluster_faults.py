@@ -1,8 +1,8 @@
 """Three hosts, each with a member of etcd and a node, under random faults: every answer that the clients got is judged.
 
-tests/lib/python/cluster_faults.py makes the hosts, the clients and the faults, tests/lib/python/cluster_judge.py judges. Two schedules run at a time,
-since a host that waits for a timeout needs no processor. ROLLCALL_SEED repeats the plan of a run, ROLLCALL_SCHEDULES says how many there
-are."""
+tests/lib/python/cluster_faults.py makes the hosts, the clients and the faults, tests/lib/python/cluster_judge.py
+judges. Two schedules run at a time, since a host that waits for a timeout needs no processor. ROLLCALL_SEED repeats the
+plan of a run, ROLLCALL_SCHEDULES says how many there are."""
 
 import json
 import os
@@ -42,7 +42,8 @@ def runs():
 @pytest.mark.parametrize("number", range(SCHEDULES))
 def test_a_schedule(runs, number):
     seen = runs[number].result()
-    assert not seen["complaints"], f"ROLLCALL_SEED={SEED + number}\n" + "\n".join(seen["complaints"]) + "\n" + json.dumps(seen)
+    assert not seen["complaints"], f"ROLLCALL_SEED={SEED + number}\n" + "\n".join(seen["complaints"]) + "\n" \
+        + json.dumps(seen)
 
 
 def test_the_judge_notices_a_registry_that_forgets():

@@ -20,12 +20,14 @@ def history(*rows):
 
 RIGHT = {
     "nothing": (),
-    "one after the other": ((0, 1, PUT, 1), (2, 3, READ, 1), (4, 5, DELETE, True), (6, 7, READ, None), (8, 9, DELETE, False)),
+    "one after the other": ((0, 1, PUT, 1), (2, 3, READ, 1), (4, 5, DELETE, True), (6, 7, READ, None),
+                            (8, 9, DELETE, False)),
     "a read beside a write sees either": ((0, 1, PUT, 1), (2, 9, PUT, 2), (3, 4, READ, 1), (5, 6, READ, 2)),
     "the later of two writes side by side": ((0, 5, PUT, 1), (1, 4, PUT, 2), (6, 7, READ, 1)),
     "a write without answer that happened late": ((0, 1, PUT, 1), (2, LOST, PUT, 2), (3, 4, READ, 1), (5, 6, READ, 2)),
     "a write without answer that never happened": ((0, 1, PUT, 1), (2, LOST, PUT, 2), (3, 4, READ, 1)),
-    "a deregistration without answer explains the gap": ((0, 1, PUT, 1), (2, LOST, DELETE), (3, 4, READ, 1), (5, 6, READ, None)),
+    "a deregistration without answer explains the gap": ((0, 1, PUT, 1), (2, LOST, DELETE), (3, 4, READ, 1),
+                                                         (5, 6, READ, None)),
     "a registration that nobody saw explains who was deregistered": ((0, LOST, PUT, 1), (2, 3, DELETE, True)),
     "renewed while it was there": ((0, 1, PUT, 1), (2, 3, PRESENT), (4, 5, DELETE, True)),
 }

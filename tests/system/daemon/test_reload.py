@@ -207,5 +207,6 @@ def test_registrations_watches_and_connections_survive(site):
             site.reload()
         assert tcp.query("web.service.local").rcode() == dns.rcode.NOERROR
     s.call("REGISTER", "web", "10.0.0.2", 80)
-    wait_until(lambda: (listener.get_message(timeout=1) or {}).get("type") == "message", what="the subscription goes on")
+    wait_until(lambda: (listener.get_message(timeout=1) or {}).get("type") == "message",
+               what="the subscription goes on")
     assert sorted(s.ask("web.service.local")) == ["10.0.0.1", "10.0.0.2"]

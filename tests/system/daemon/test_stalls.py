@@ -1,5 +1,5 @@
-"""A worker thread, or the whole server, that stands still: memory stays bounded, what is acknowledged is true, and then all goes
-on where it was."""
+"""A worker thread, or the whole server, that stands still: memory stays bounded, what is acknowledged is true, and then
+all goes on where it was."""
 
 import re
 import signal
@@ -147,8 +147,8 @@ def test_a_worker_that_stands_still(server):
                 for i in range(1000000):
                     flood.send_raw(encode(*changing(i)))
             room = room_kb(s.pid, 2 * RETIRED_KB + OTHER_KB)
-            stays(lambda: dns_info(client)["retired_bytes"] < 2048 * RETIRED_KB and resident_kb(s.pid) - before < room, 3,
-                  "memory is bounded")
+            stays(lambda: dns_info(client)["retired_bytes"] < 2048 * RETIRED_KB and resident_kb(s.pid) - before < room,
+                  3, "memory is bounded")
             assert writer.replies == replies  # nothing is acknowledged
             answers = askers.ask("late", 2, 1)
             assert 0 in answers and None in answers and 1 not in answers  # the other worker answers, from before
@@ -194,7 +194,8 @@ def test_a_server_that_is_stopped_under_load(server):
                 askers.send("web")
     with connect(s) as client, Askers(s) as askers:
         for i in range(LEASES):
-            assert isinstance(client.call("REGISTER", "leased", f"10.1.0.{i + 1}", 80, "ID", f"n{i}", "TTL", "8s"), list)
+            assert isinstance(client.call("REGISTER", "leased", f"10.1.0.{i + 1}", 80, "ID", f"n{i}", "TTL", "8s"),
+                              list)
         writer, others = Writer(s), [threading.Thread(target=renew), threading.Thread(target=ask)]
         for thread in (writer, *others):
             thread.start()

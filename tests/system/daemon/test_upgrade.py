@@ -131,7 +131,8 @@ def state_of(listing, id):
 
 
 def test_who_waits_is_answered(server):
-    """A watch over HTTP ends with what there is, an event stream ends, and a connection is closed: all know what to do then."""
+    """A watch over HTTP ends with what there is, an event stream ends, and a connection is closed: all know what to do
+    then."""
     s = server(**addresses())
     s.call("REGISTER", "web", "10.0.0.1", 80, "TTL", 0)
     url = f"http://{s.http}/v1/health/service/web"
@@ -184,7 +185,8 @@ def test_with_other_options(server):
 
 
 def test_the_service_manager_knows(server, tmp_path):
-    """The main process is another one, and neither start nor end of the service is told. A successor is not told where it listens."""
+    """The main process is another one, and neither start nor end of the service is told. A successor is not told where
+    it listens."""
     path = str(tmp_path / "notify")
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as manager:
         manager.bind(path)

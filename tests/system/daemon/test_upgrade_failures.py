@@ -96,7 +96,8 @@ def test_names_are_answered_and_no_lease_ends_meanwhile(server):
         with_registry(x)
         is_answered = lasts(lambda: s.ask(NAME, "A") == ["10.0.0.1"], 3)
         x.end()
-        return is_answered and s.cli("renew", "web", "a", check=False).returncode == 0 and s.ask(NAME, "A") == ["10.0.0.1"]
+        return is_answered and s.cli("renew", "web", "a", check=False).returncode == 0 \
+            and s.ask(NAME, "A") == ["10.0.0.1"]
 
     sometimes(has_lasted)
 
@@ -120,7 +121,8 @@ def test_a_node_takes_its_name_back(cluster):
 
 @pytest.mark.parametrize("args, text", [
     (["-o", "dns.ttl=never"], "never"),
-    (["-o", "store.type=sqlite", "-o", "store.path={folder}/other.db"], "[store] is not that of the running server (memory"),
+    (["-o", "store.type=sqlite", "-o", "store.path={folder}/other.db"],
+     "[store] is not that of the running server (memory"),
     (["-o", "http.listen=192.0.2.1:80"], "192.0.2.1:80"),
     (["-o", "http.tls_listen=127.0.0.1:0", "-o", "http.tls_cert=/none", "-o", "http.tls_key=/none"], "/none"),
 ])
@@ -147,7 +149,8 @@ def test_another_format(server):
         listener.bind(f"\0rollcalld/{other}")
         listener.listen(1)
         listener.settimeout(PATIENCE_S)
-        done = subprocess.Popen([*s.command, "--replace", "-o", f"dns.listen={other}"], stderr=subprocess.PIPE, text=True)
+        done = subprocess.Popen([*s.command, "--replace", "-o", f"dns.listen={other}"], stderr=subprocess.PIPE,
+                                text=True)
         with listener.accept()[0] as old:
             old.send(b"rollcalld 99 7.0.0")
             assert "is rollcalld 7.0.0, which cannot hand over to" in done.communicate(timeout=PATIENCE_S)[1]
@@ -164,7 +167,8 @@ def test_strangers_fill_the_queue(server):
             while True:
                 waiting.append(socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET | socket.SOCK_NONBLOCK))
                 waiting[-1].connect(listener.getsockname())
-        done = subprocess.run([*s.command, "--replace", "-o", f"dns.listen={other}"], capture_output=True, text=True, timeout=PATIENCE_S)
+        done = subprocess.run([*s.command, "--replace", "-o", f"dns.listen={other}"], capture_output=True, text=True,
+                              timeout=PATIENCE_S)
     for one in waiting:
         one.close()
     assert done.returncode == 1 and "it does not answer" in done.stderr
@@ -199,7 +203,8 @@ try:
 except ConnectionError:
     print(b"")"""
     for user, heard in ((65534, "b''"), ("daemon", "b'rollcalld ")):
-        done = subprocess.run([sys.executable, "-c", code], user=user, capture_output=True, text=True, timeout=PATIENCE_S)
+        done = subprocess.run([sys.executable, "-c", code], user=user, capture_output=True, text=True,
+                              timeout=PATIENCE_S)
         assert done.stdout.startswith(heard), done
     done = subprocess.run([*s.command, "--replace"], user=65534, capture_output=True, text=True, timeout=PATIENCE_S)
     assert "replace it as that user" in done.stderr, done

@@ -1,5 +1,5 @@
-"""Bytes that no client sends. The bar: the answer that the design names, or silence, or a closed connection; and the next
-good question is answered."""
+"""Bytes that no client sends. The bar: the answer that the design names, or silence, or a closed connection; and the
+next good question is answered."""
 
 import random
 import struct
@@ -29,7 +29,8 @@ def is_well(s):
         except dns.exception.Timeout:
             return False
 
-    return wait_until(answered, what="a good question is answered") and s.ask("web.service.local", tcp=True) == ["10.0.0.1"]
+    return wait_until(answered, what="a good question is answered") \
+        and s.ask("web.service.local", tcp=True) == ["10.0.0.1"]
 
 
 def flood(s, packets):

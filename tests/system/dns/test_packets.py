@@ -92,9 +92,11 @@ def test_bad_opt_is_formerr(world, packet):
 
 # ── sizes ──
 
-@pytest.mark.parametrize("asked,limit", [(None, 512), (0, 512), (100, 512), (512, 512), (800, 800), (1232, 1232), (65535, 1232)])
+@pytest.mark.parametrize("asked,limit",
+                         [(None, 512), (0, 512), (100, 512), (512, 512), (800, 800), (1232, 1232), (65535, 1232)])
 def test_udp_answers_keep_to_the_size(world, asked, limit):
-    query = dns.message.make_query("big.service.local", "SRV", **({} if asked is None else dict(use_edns=0, payload=asked)))
+    query = dns.message.make_query("big.service.local", "SRV",
+                                   **({} if asked is None else dict(use_edns=0, payload=asked)))
     packet = world.dns.send_udp(query.to_wire())
     assert len(packet) <= limit
     answer = dns.message.from_wire(packet)
@@ -162,7 +164,8 @@ def test_any_is_answered_small(world):
     assert [r.rdtype for r in answer.answer] == [13] and "RFC8482" in answer.answer[0].to_text()
 
 
-@pytest.mark.parametrize("name,text", [("id.server", "here-1"), ("hostname.bind", "here-1"), ("version.bind", "rollcall")])
+@pytest.mark.parametrize("name,text",
+                         [("id.server", "here-1"), ("hostname.bind", "here-1"), ("version.bind", "rollcall")])
 def test_chaos(world, name, text):
     answer = world.query(name, "TXT", rdclass=dns.rdataclass.CH)
     assert text in answer.answer[0].to_text()

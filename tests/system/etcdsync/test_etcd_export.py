@@ -10,7 +10,8 @@ from waiting import wait_until
 
 pytestmark = pytest.mark.xdist_group("import")
 FORMS = "skydns:/skydns, endpoints:/services, plain:/svc"
-WEB_A = {"/skydns/local/service/web/rollcall-a": {"host": "10.0.0.1", "port": 80, "priority": 10, "weight": 100, "ttl": 5},
+WEB_A = {"/skydns/local/service/web/rollcall-a": {"host": "10.0.0.1", "port": 80, "priority": 10, "weight": 100,
+                                                  "ttl": 5},
          "/services/web/rollcall-a": {"Op": 0, "Addr": "10.0.0.1:80", "Metadata": None},
          "/svc/web/rollcall-a": "10.0.0.1:80"}
 
@@ -31,7 +32,8 @@ def test_each_form_is_written_and_never_read(server):
     with Etcd() as etcd:
         etcd.ctl("put", "/svc/db/main", "10.0.0.3:83")
         db = {"/svc/db/main": "10.0.0.3:83"}  # of others: it is left alone, and not written again
-        s = server(options={"etcd.endpoints": etcd.endpoints, "etcd.export": FORMS, "etcd.import": FORMS, "store.type": "sqlite",
+        s = server(options={"etcd.endpoints": etcd.endpoints, "etcd.export": FORMS, "etcd.import": FORMS,
+                            "store.type": "sqlite",
                             "store.path": "{folder}/registry.db", "dns.ttl": "5s"})
         assert s.ask("db.service.local", "A") == ["10.0.0.3"]
         s.call("REGISTER", "web", "10.0.0.1", "80", "ID", "a")

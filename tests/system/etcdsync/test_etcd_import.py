@@ -1,4 +1,5 @@
-"""Keys that others write to etcd: found by their names within the put, gone with their leases, whatever the store is."""
+"""Keys that others write to etcd: found by their names within the put, gone with their leases, whatever the store
+is."""
 
 import json
 import socket
@@ -32,7 +33,8 @@ def importer(server, etcd):
 
 
 def found(s, name):
-    return sorted((r.port, str(r.target)) for r in s.query(name, "SRV").answer[0]) if s.query(name, "SRV").answer else []
+    return sorted((r.port, str(r.target)) for r in s.query(name, "SRV").answer[0]) \
+        if s.query(name, "SRV").answer else []
 
 
 @pytest.mark.parametrize("store", ["memory", "sqlite"])
@@ -42,11 +44,13 @@ def test_each_form_is_found(importer, etcd, store):
     s = importer(**{"store.type": store, "store.path": "{folder}/registry.db"})
     etcd.ctl("put", "/svc/db/main", "10.0.0.3:83")
     etcd.ctl("put", "user_service", "10.0.0.4:84")
-    for name, address, port in (("web", "10.0.0.1", 81), ("api", "10.0.0.2", 82), ("db", "10.0.0.3", 83), ("user_service", "10.0.0.4", 84)):
+    for name, address, port in (("web", "10.0.0.1", 81), ("api", "10.0.0.2", 82), ("db", "10.0.0.3", 83),
+                                ("user_service", "10.0.0.4", 84)):
         wait_until(lambda n=name, a=address: s.ask(f"{n}.service.local", "A") == [a], what=f"{name} to be found")
         assert found(s, f"{name}.service.local")[0][0] == port
     assert s.call("INFO", "import")["import_instances"] == 4
-    assert s.cli("ls", "db").stdout.splitlines()[1].split() == ["main", "10.0.0.3:83", "passing", "1", "etcd:/svc/db/main"]
+    assert s.cli("ls", "db").stdout.splitlines()[1].split() == ["main", "10.0.0.3:83", "passing", "1",
+                                                                "etcd:/svc/db/main"]
 
 
 def test_no_name_is_denied_before_all_is_read(importer, etcd):
@@ -144,7 +148,8 @@ def test_without_etcd_nobody_takes_the_place_of_who_has_it(importer, etcd):
         s.wait_log("event=not_replaced")
         log = s.log()
         assert "event=expired" not in log and "id=b" not in log[:log.index("event=not_replaced")]
-        wait_until(lambda: sorted(s.ask("web.service.local", "A")) == ["10.0.0.2", "10.0.0.3"], what="what was missed to be found")
+        wait_until(lambda: sorted(s.ask("web.service.local", "A")) == ["10.0.0.2", "10.0.0.3"],
+                   what="what was missed to be found")
 
 
 # ── in a cluster ──
@@ -196,7 +201,8 @@ def test_a_cluster_brings_it_back(cluster):
     c.wait_answer("web", ["10.0.0.1"])
     assert c[0].call("DEREGISTER", "web", "a")
     wait_until(lambda: len([line for n in c.nodes for line in n.log().splitlines()
-                            if "event=registered" in line and "service=web" in line]) >= 2, what="it to be registered again")
+                            if "event=registered" in line and "service=web" in line]) >= 2,
+               what="it to be registered again")
     c.wait_answer("web", ["10.0.0.1"])
 
 

@@ -1,5 +1,5 @@
-"""Programs on etcd's own client for Go, as tutorials write them, are found by DNS without a change, and find there who registers
-here."""
+"""Programs on etcd's own client for Go, as tutorials write them, are found by DNS without a change, and find there who
+registers here."""
 
 import json
 import os
@@ -22,7 +22,8 @@ if shutil.which("go") is None or not os.path.isdir(f"{GO}/src/go.etcd.io/etcd/cl
 @pytest.fixture(scope="module")
 def program(tmp_path_factory):
     folder = tmp_path_factory.mktemp("registrar")
-    env = {**os.environ, "GO111MODULE": "off", "GOPATH": GO, "GOCACHE": os.environ.get("GOCACHE", str(folder / "cache"))}
+    env = {**os.environ, "GO111MODULE": "off", "GOPATH": GO,
+           "GOCACHE": os.environ.get("GOCACHE", str(folder / "cache"))}
     source = os.path.join(os.path.dirname(__file__), "registrar.go")
     subprocess.run(["go", "build", "-o", folder / "registrar", source], env=env, check=True)
     return folder / "registrar"
@@ -55,7 +56,8 @@ def test_tutorials_work_unchanged(server, registrar):
         wait_until(lambda: {r.port for r in s.query("user_service.service.local", "SRV").answer[0]} == {8080, 8081},
                    what="both to be found")
         one.kill()
-        wait_until(lambda: s.ask("user_service.service.local", "A") == ["10.0.0.2"], what="the dead one to go with its lease")
+        wait_until(lambda: s.ask("user_service.service.local", "A") == ["10.0.0.2"],
+                   what="the dead one to go with its lease")
         assert two.poll() is None
         assert seen()[-1] == "delete user_service/a"
 
@@ -72,11 +74,13 @@ def test_they_find_who_registers_here(server, registrar, tmp_path):
         s.call("REGISTER", "web", "10.0.0.2", "80", "ID", "a")
         assert register(s, "web", ID="b") == 200
         file.write_text(json.dumps({"services": {"web": ["10.0.0.3:80"]}}))
-        wait_until(lambda: {line.split()[-1] for line in seen()} == {"10.0.0.1:80", "10.0.0.2:80", "10.0.0.3:80"}, what="all to be found")
+        wait_until(lambda: {line.split()[-1] for line in seen()} == {"10.0.0.1:80", "10.0.0.2:80", "10.0.0.3:80"},
+                   what="all to be found")
         wait_until(lambda: {line.split()[-1] for line in endpoints()} == {"10.0.0.1:80", "10.0.0.2:80", "10.0.0.3:80"},
                    what="all to be found by etcd's own package")
         s.call("DEREGISTER", "web", "a")
         wait_until(lambda: seen()[-1] == "delete /svc/web/rollcall-a", what="it to go")
         file.unlink()
-        wait_until(lambda: endpoints()[-2:] == ["delete services/web/rollcall-a", "delete services/web/rollcall-10-0-0-3-80"],
+        wait_until(lambda: endpoints()[-2:] == ["delete services/web/rollcall-a",
+                                                "delete services/web/rollcall-10-0-0-3-80"],
                    what="what the file said to go")

@@ -1,4 +1,5 @@
-"""Several clusters with the same domain: names of the others lie inside ours, and each helps out where a service has nobody."""
+"""Several clusters with the same domain: names of the others lie inside ours, and each helps out where a service has
+nobody."""
 
 import json
 import subprocess
@@ -16,8 +17,8 @@ DOMAIN = "service.local"
 
 
 class Clusters:
-    """Three, dc1 to dc3, each of one server, which know each other by their ports. Each asks the two others, in their order. Nobody may
-    have questions about other domains forwarded."""
+    """Three, dc1 to dc3, each of one server, which know each other by their ports. Each asks the two others, in their
+    order. Nobody may have questions about other domains forwarded."""
 
     def __init__(self, make):
         self.ports = free_ports(3)
@@ -76,7 +77,8 @@ def test_a_query_over_http_says_who_is_asked(clusters):
     dc1 = clusters.servers[0]
     dc1.call("REGISTER", "web", "10.1.0.1", 80, "ID", "a1")
     dc1.call("DRAIN", "web", "a1")
-    for name, status, reason in (("web", "NOERROR", "a1 is left out: it is draining."), ("nobody", "NXDOMAIN", "No instance is registered")):
+    for name, status, reason in (("web", "NOERROR", "a1 is left out: it is draining."),
+                                 ("nobody", "NXDOMAIN", "No instance is registered")):
         reply = json.loads(ask(dc1, "GET", f"/v1/query?name={name}.{DOMAIN}")[2])
         assert (reply["status"], reply["answers"]) == (status, 0) and reason in " ".join(reply["why"])
         assert reply["why"][-1] == "Other clusters are asked, and clients get what these have."
@@ -109,8 +111,8 @@ def test_clusters_that_are_gone_are_not_waited_for(clusters):
 
 
 def test_no_name_of_ours_is_in_a_clusters_part():
-    s = Server(options={"dns.domain": f"{DOMAIN},example.org", "dns.zone_file": "{folder}/ours,{folder}/other", "store.type": "memory",
-                        f"forward dc2.{DOMAIN}.upstreams": "192.0.2.1"})
+    s = Server(options={"dns.domain": f"{DOMAIN},example.org", "dns.zone_file": "{folder}/ours,{folder}/other",
+                        "store.type": "memory", f"forward dc2.{DOMAIN}.upstreams": "192.0.2.1"})
     try:
         s.write("ours", "www IN A 192.0.2.1\n")
         s.write("other", "www.dc2 IN A 192.0.2.1\n")

@@ -25,14 +25,16 @@ NAME = "www.example.org"
 
 def counter(s, name, section="forward"):
     info = s.call("INFO", section)
-    lines = info.items() if isinstance(info, dict) else (line.split(":", 1) for line in info.splitlines() if ":" in line)
+    lines = info.items() if isinstance(info, dict) else (line.split(":", 1)
+                                                         for line in info.splitlines() if ":" in line)
     return int(dict(lines)[name])
 
 
 def forwarding(server, *upstreams, **options):
     """With time enough for an upstream in this program. Who counts its questions wants `forward__tries=1`."""
     options = {key.replace("__", "."): value for key, value in options.items()}
-    return server(options={"forward.upstreams": ",".join(u.address for u in upstreams), "forward.timeout": "20s", **options})
+    return server(options={"forward.upstreams": ",".join(u.address for u in upstreams), "forward.timeout": "20s",
+                           **options})
 
 
 @pytest.mark.parametrize("tcp", [False, True], ids=["udp", "tcp"])
@@ -48,7 +50,8 @@ def test_the_answer_is_the_upstreams(server, tcp):
         s = forwarding(server, u, forward__tries=1)
         answer = s.query(NAME, "TYPE65280", tcp=tcp, use_edns=0, want_dnssec=True, payload=1232)
         assert flags(answer) == {"qr", "rd", "ra", "ad"} and answer.ednsflags & dns.flags.DO
-        assert [str(r) for r in answer.answer] == [f"{NAME}. 300 IN A {ADDRESS}", rf"{NAME}. 60 IN TYPE65280 \# 3 010203"]
+        assert [str(r) for r in answer.answer] == [f"{NAME}. 300 IN A {ADDRESS}",
+                                                   rf"{NAME}. 60 IN TYPE65280 \# 3 010203"]
         assert [o.otype for o in answer.options] == [65001]
         (query, transport, _), = u.queries
         assert transport == ("tcp" if tcp else "udp")
@@ -225,7 +228,8 @@ def test_a_thousand_clients_with_one_question_are_one_query(server):
 
 
 def test_answers_of_others_are_never_believed(server):
-    """The upstream itself sends what an attacker could: other ids, other questions, and the same from other ports and addresses."""
+    """The upstream itself sends what an attacker could: other ids, other questions, and the same from other ports and
+    addresses."""
     def forge(query):
         if query.transport == "tcp":  # many wrong answers, and it asks like this
             return found(query)
@@ -305,9 +309,11 @@ def test_a_reload_changes_upstreams_and_loses_no_question(server):
 
 
 def test_the_systems_upstreams_are_found_and_followed(server, tmp_path):
-    """resolv.conf names no ports, so this needs port 53 of loopback addresses. It often is a link to what others write."""
+    """resolv.conf names no ports, so this needs port 53 of loopback addresses. It often is a link to what others
+    write."""
     try:
-        first, second = Upstream(host="127.0.0.61", port=53), Upstream(lambda q: found(q, "10.9.9.9"), host="127.0.0.62", port=53)
+        first, second = Upstream(host="127.0.0.61", port=53), \
+            Upstream(lambda q: found(q, "10.9.9.9"), host="127.0.0.62", port=53)
     except PermissionError:
         pytest.skip("port 53 needs root")
     with first, second:
@@ -321,7 +327,8 @@ def test_the_systems_upstreams_are_found_and_followed(server, tmp_path):
 
 
 def test_a_server_never_asks_itself(server):
-    s = server(options={"forward.upstreams": "{folder}/resolv.conf"}, dns="127.0.0.63:53" if os.geteuid() == 0 else "127.0.0.1:0",
+    s = server(options={"forward.upstreams": "{folder}/resolv.conf"}, dns="127.0.0.63:53"
+               if os.geteuid() == 0 else "127.0.0.1:0",
                files={"resolv.conf": "nameserver 127.0.0.63\n" if os.geteuid() == 0 else ""})
     s.wait_log("event=forward_nobody")
     assert s.dns.rcode(NAME) == "REFUSED" and s.ask("localhost") == ["127.0.0.1"]
@@ -329,8 +336,8 @@ def test_a_server_never_asks_itself(server):
 
 @pytest.mark.parametrize("dies", [False, True], ids=["silent", "killed"])
 def test_local_names_do_not_wait_for_dead_upstreams(server, dies):
-    """Outside names pour in, and the upstream is silent, or is killed meanwhile: they fail in their time, and local names are
-    answered at once."""
+    """Outside names pour in, and the upstream is silent, or is killed meanwhile: they fail in their time, and local
+    names are answered at once."""
     with Upstream(found if dies else silent) as u:
         s = forwarding(server, u, forward__timeout="1s")
         s.call("REGISTER", "web", "10.0.0.1", 80)
@@ -346,7 +353,8 @@ def test_local_names_do_not_wait_for_dead_upstreams(server, dies):
                 assert s.ask("web.service.local") == ["10.0.0.1"]
                 took.append(time.monotonic() - begin)
             assert sorted(took)[len(took) // 2] < 0.3  # a busy machine may delay some
-        wait_until(lambda: sum(counter(s, name) for name in ("answered", "failed", "crowded")) == 10000, what="each was told")
+        wait_until(lambda: sum(counter(s, name) for name in ("answered", "failed", "crowded")) == 10000,
+                   what="each was told")
         assert (counter(s, "answered") > 0) == dies and counter(s, "failed") > 0
 
 
@@ -372,14 +380,15 @@ def test_unbound_as_the_upstream(server):
 {records}remote-control:
   control-enable: no
 """)
-    process = subprocess.Popen([unbound.program, "-d", "-c", s.path("unbound.conf")], env=unbound.env, stdin=subprocess.DEVNULL,
-                               stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+    process = subprocess.Popen([unbound.program, "-d", "-c", s.path("unbound.conf")], env=unbound.env,
+                               stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
     try:
         wait_until(lambda: s.dns.rcode("www.example") == "NOERROR", what="unbound answers")
         assert s.ask("www.example") == ["192.0.2.80"]
         assert s.dns.rcode("nobody.example") == "NXDOMAIN"
         assert len(s.dns.dig("many.example", "TXT", "+short").splitlines()) == 100
-        assert "x" * 100 in s.dns.kdig("many.example", "TXT", "+tcp") and "x" * 100 in s.dns.drill("-t", "many.example", "TXT")
+        assert "x" * 100 in s.dns.kdig("many.example", "TXT", "+tcp") \
+            and "x" * 100 in s.dns.drill("-t", "many.example", "TXT")
     finally:
         process.terminate()
         process.wait()

@@ -60,7 +60,8 @@ def test_stale_answers_when_nobody_answers(server):
         s = server(options={"forward.upstreams": u.address, "forward.serve_stale": "1h"})
         assert s.ask(NAME, use_edns=0) == [ADDRESS]
         u.behave = silent
-        answer = wait_until(lambda: (lambda a: a if extended_error(a) else None)(s.query(NAME, use_edns=0)), what="it is stale")
+        answer = wait_until(lambda: (lambda a: a if extended_error(a) else None)(s.query(NAME, use_edns=0)),
+                            what="it is stale")
         assert extended_error(answer)[0] == 3 and ttl(answer) == 30 and answer.answer
 
         def is_prompt():

@@ -1,4 +1,5 @@
-"""A real gRPC server (python3-grpcio) with the health protocol. Its messages are two bytes each, so nothing has to be generated."""
+"""A real gRPC server (python3-grpcio) with the health protocol. Its messages are two bytes each, so nothing has to be
+generated."""
 
 from concurrent import futures
 

@@ -20,7 +20,8 @@ def target():
 
 
 def patient(check):
-    """With time enough for a target in this program, which has to share it; what is wrong is told at once all the same."""
+    """With time enough for a target in this program, which has to share it; what is wrong is told at once all the
+    same."""
     return check if check.startswith("ttl") or "timeout=" in check else f"{check} timeout=20s"
 
 
@@ -244,8 +245,9 @@ def test_ttl_check_with_remove(server):
 def certificate(tmp_path_factory):
     folder = tmp_path_factory.mktemp("tls")
     files = folder / "cert.pem", folder / "key.pem"
-    subprocess.run(["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-days", "2",
-                    "-subj", "/CN=test", "-addext", "subjectAltName=IP:127.0.0.1", "-keyout", files[1], "-out", files[0]],
+    subprocess.run(["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes",
+                    "-days", "2", "-subj", "/CN=test", "-addext", "subjectAltName=IP:127.0.0.1", "-keyout", files[1],
+                    "-out", files[0]],
                    check=True, capture_output=True)
     return tuple(map(str, files))
 

@@ -23,7 +23,8 @@ def test_states_of_services(server):
         probed(s, t.port, "grpc:// interval=1h", ("passing", "SERVING"), "whole")
         probed(s, t.port, "grpc:///shop.Cart interval=1h", ("passing", "SERVING"), "cart")
         probed(s, t.port, "grpc:///shop.Pay interval=1h", ("critical", "NOT_SERVING"), "pay")
-        probed(s, t.port, "grpc:///shop.Gone interval=1h", ("critical", 'the server knows no service "shop.Gone"'), "gone")
+        probed(s, t.port, "grpc:///shop.Gone interval=1h", ("critical", 'the server knows no service "shop.Gone"'),
+               "gone")
 
 
 def test_it_goes_and_comes_back(server):
@@ -46,8 +47,9 @@ def test_servers_that_know_no_health(server):
 
 def test_tls(server, tmp_path):
     files = str(tmp_path / "cert.pem"), str(tmp_path / "key.pem")
-    subprocess.run(["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-days", "2",
-                    "-subj", "/CN=test", "-addext", "subjectAltName=IP:127.0.0.1", "-keyout", files[1], "-out", files[0]],
+    subprocess.run(["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes",
+                    "-days", "2", "-subj", "/CN=test", "-addext", "subjectAltName=IP:127.0.0.1", "-keyout", files[1],
+                    "-out", files[0]],
                    check=True, capture_output=True)
     with HealthTarget(certificate=files) as t:
         s = server(options={"health.ca_file": files[0]})

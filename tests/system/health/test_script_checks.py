@@ -71,11 +71,13 @@ def test_exit_status_decides(server):
 def test_instance_is_in_the_environment(server):
     s = script_server(server, {"probe": ""})
     write_script(s, "probe", f"env > {s.path('env.new')}; mv {s.path('env.new')} {s.path('env')}; exit 0")
-    register(s, "script:probe interval=1h", more=("TAG", "blue", "TAG", "v2", "META", "zone", "eu 1; rm", "PORT", "http-alt", 8081))
+    register(s, "script:probe interval=1h",
+             more=("TAG", "blue", "TAG", "v2", "META", "zone", "eu 1; rm", "PORT", "http-alt", 8081))
     wait_state(s, "passing")
     env = dict(line.split("=", 1) for line in read(s, "env").splitlines())
     assert {k: v for k, v in env.items() if k.startswith("ROLLCALL_")} == {
-        "ROLLCALL_SERVICE": "web", "ROLLCALL_ID": "a", "ROLLCALL_ADDRESS": "127.0.0.1", "ROLLCALL_ADDRESS_V4": "127.0.0.1",
+        "ROLLCALL_SERVICE": "web", "ROLLCALL_ID": "a", "ROLLCALL_ADDRESS": "127.0.0.1",
+        "ROLLCALL_ADDRESS_V4": "127.0.0.1",
         "ROLLCALL_PORT": "8080", "ROLLCALL_PORT_HTTP_ALT": "8081", "ROLLCALL_TAGS": "blue,v2",
         "ROLLCALL_META_ZONE": "eu 1; rm"}
     assert set(env) - {k for k in env if k.startswith("ROLLCALL_")} <= {"PATH", "LANG", "PWD", "_", "SHLVL", "OLDPWD"}

@@ -1,4 +1,5 @@
-"""A headless Chromium for one test, driven through ChromeDriver (the WebDriver protocol of the W3C, of which a test needs little).
+"""A headless Chromium for one test, driven through ChromeDriver (the WebDriver protocol of the W3C, of which a test
+needs little).
 
     with Browser() as b:
         b.open("http://127.0.0.1:8500/")
@@ -37,8 +38,8 @@ class Browser:
 
     def __enter__(self):
         # A session of its own, so that whatever the driver starts can be ended with it.
-        self.driver = subprocess.Popen([DRIVER, "--port=0"], stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True,
-                                       start_new_session=True, env={**os.environ, "HOME": self.folder})
+        self.driver = subprocess.Popen([DRIVER, "--port=0"], stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
+                                       text=True, start_new_session=True, env={**os.environ, "HOME": self.folder})
         try:
             line = next(line for line in self.driver.stdout if READY in line)
             self.url = "http://127.0.0.1:" + line.split(READY)[1].strip(" .\n")
@@ -78,8 +79,8 @@ class Browser:
         return self._call("POST", "/goog/cdp/execute", {"cmd": command, "params": params})
 
     def resize(self, width, height, is_phone=False):
-        self._devtools("Emulation.setDeviceMetricsOverride", width=width, height=height, deviceScaleFactor=2 if is_phone else 1,
-                       mobile=is_phone)
+        self._devtools("Emulation.setDeviceMetricsOverride", width=width, height=height, deviceScaleFactor=2
+                       if is_phone else 1, mobile=is_phone)
 
     def look(self, is_dark):
         self._devtools("Emulation.setEmulatedMedia",
@@ -94,7 +95,8 @@ class Browser:
 
     def texts(self, selector):
         """What can be seen of each element."""
-        return self.run("return [...document.querySelectorAll(arguments[0])].filter(e => e.offsetParent).map(e => e.innerText)", selector)
+        return self.run("return [...document.querySelectorAll(arguments[0])].filter(e => e.offsetParent).map(e => "
+                        "e.innerText)", selector)
 
     def _find(self, selector):
         return self._call("POST", "/element", {"using": "css selector", "value": selector})[ELEMENT]
@@ -110,7 +112,8 @@ class Browser:
 
     def errors(self):
         """What the console has complained about since the last call."""
-        return [entry["message"] for entry in self._call("POST", "/se/log", {"type": "browser"}) if entry["level"] == "SEVERE"]
+        return [entry["message"] for entry in self._call("POST", "/se/log", {"type": "browser"})
+                if entry["level"] == "SEVERE"]
 
     def screenshot(self, path):
         with open(path, "wb") as f:

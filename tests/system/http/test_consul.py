@@ -1,6 +1,6 @@
-"""What Consul 1.10.12 answered, asked again: tests/system/http/consul-1.10-http.txt is a recording of requests and replies, played
-here in its order. A reply must have the status, the headers, and JSON with the same keys and types. What differs on purpose
-stands in DIFFERENCES, and in the manual, rollcall-http(7)."""
+"""What Consul 1.10.12 answered, asked again: tests/system/http/consul-1.10-http.txt is a recording of requests and
+replies, played here in its order. A reply must have the status, the headers, and JSON with the same keys and types.
+What differs on purpose stands in DIFFERENCES, and in the manual, rollcall-http(7)."""
 
 import http.client
 import json
@@ -58,7 +58,8 @@ def kind(value):
 
 def differences(want, got, path, place=""):
     """Each place where the two have other keys or other types. Lists are compared by their first elements."""
-    if any((path, place) == d or (d[0] == path and re.fullmatch(d[1].replace("*", "[^/]+"), place)) for d in DIFFERENCES):
+    if any((path, place) == d or (d[0] == path and re.fullmatch(d[1].replace("*", "[^/]+"), place))
+           for d in DIFFERENCES):
         return []
     if kind(want) != kind(got):
         return [f"{place or 'the reply'}: {kind(got)} {got!r}, not {kind(want)} {want!r}"]
@@ -77,7 +78,11 @@ def differences(want, got, path, place=""):
     elif isinstance(want, list):
         if len(want) != len(got):
             out.append(f"{place or 'the reply'}: {len(got)} elements, not {len(want)}")
-        by_id = lambda e: str(e.get("CheckID") or e.get("ServiceID") or e.get("Service", {})) if isinstance(e, dict) else str(e)
+
+        def by_id(e):
+            return str(e.get("CheckID") or e.get("ServiceID") or e.get("Service", {})) \
+                if isinstance(e, dict) else str(e)
+
         for a, b in zip(sorted(want, key=by_id), sorted(got, key=by_id)):
             out += differences(a, b, path, f"{place}[]")
     return out
@@ -92,7 +97,8 @@ def ask(connection, method, target, body=None):
 def test_the_recording_is_read():
     found = exchanges()
     assert len(found) > 45
-    assert found[0][:2] == ("PUT", "/v1/agent/service/register") and '"ID":"demo-1"' in found[0][2] and found[0][3] == 200
+    assert found[0][:2] == ("PUT", "/v1/agent/service/register") and '"ID":"demo-1"' in found[0][2] \
+        and found[0][3] == 200
 
 
 def test_each_reply_has_consuls_status_headers_keys_and_types(server):
@@ -114,8 +120,9 @@ def test_each_reply_has_consuls_status_headers_keys_and_types(server):
         missing = headers.keys() - got_headers.keys() - TRANSFER
         extra = got_headers.keys() - headers.keys() - TRANSFER
         found += [f"header {h} is missing" for h in missing] + [f"header {h}: Consul has none" for h in extra
-                                                                  if (path, f"header {h}") not in DIFFERENCES]
-        if got_status == status == 200 and want and "index=" not in target and headers.get("content-type") == "application/json":
+                                                                if (path, f"header {h}") not in DIFFERENCES]
+        if got_status == status == 200 and want and "index=" not in target \
+                and headers.get("content-type") == "application/json":
             found += differences(json.loads(want), json.loads(got), path)
         wrong += [f"{method} {target}: {f}" for f in found]
     assert not wrong, "\n".join(wrong)

@@ -20,16 +20,20 @@ def test_metrics_count_what_happens(server):
     s.call("REGISTER", "web", "10.0.0.5", 80, "ID", "a")
     s.call("REGISTER", "db", "10.0.0.6", 5432, "ID", "b", "CHECK", "ttl 1h")
     s.call("RENEW", "db", "b")
-    for name, kind, tcp in (("db", "A", False), ("web", "SRV", False), ("none", "A", False), ("web", "SRV", True), ("web", "TYPE99", False)):
+    for name, kind, tcp in (("db", "A", False), ("web", "SRV", False), ("none", "A", False), ("web", "SRV", True),
+                            ("web", "TYPE99", False)):
         s.query(s.name(name), kind, tcp=tcp)
     s.call("REGISTER", "web", "10.0.0.5", 80, "ID", "a", "TTL", "1s")
     wait_until(lambda: metrics(s)["rollcall_leases_expired_total"] == 1)
     found = metrics(s)
     expected = {
-        'rollcall_dns_queries_total{transport="udp",type="A"}': 2, 'rollcall_dns_queries_total{transport="udp",type="SRV"}': 1,
-        'rollcall_dns_queries_total{transport="tcp",type="SRV"}': 1, 'rollcall_dns_queries_total{transport="udp",type="other"}': 1,
+        'rollcall_dns_queries_total{transport="udp",type="A"}': 2,
+        'rollcall_dns_queries_total{transport="udp",type="SRV"}': 1,
+        'rollcall_dns_queries_total{transport="tcp",type="SRV"}': 1,
+        'rollcall_dns_queries_total{transport="udp",type="other"}': 1,
         'rollcall_dns_responses_total{rcode="NXDOMAIN"}': 1, 'rollcall_dns_responses_total{rcode="NOERROR"}': 4,
-        'rollcall_instances{state="starting"}': 1, 'rollcall_instances{state="passing"}': 0, "rollcall_leases_renewed_total": 1,
+        'rollcall_instances{state="starting"}': 1, 'rollcall_instances{state="passing"}': 0,
+        "rollcall_leases_renewed_total": 1,
         "rollcall_registrations_total": 3, "rollcall_ready": 1, "rollcall_clients": 1,
     }
     assert {name: found.get(name) for name in expected} == expected
@@ -48,8 +52,8 @@ def test_ready_while_the_answers_are_current(server):
 
 def test_targets_for_prometheus(server):
     s = server()
-    s.call("REGISTER", "web", "10.0.0.5", 80, "ID", "a", "TAG", "v1", "TAG", "blue", "META", "rack-no", "7", "PORT", "metrics", 9100,
-           "REGION", "eu")
+    s.call("REGISTER", "web", "10.0.0.5", 80, "ID", "a", "TAG", "v1", "TAG", "blue", "META", "rack-no", "7", "PORT",
+           "metrics", 9100, "REGION", "eu")
     s.call("REGISTER", "web", "2001:db8::1", 80, "ID", "b", "CHECK", "ttl 1h")
     s.call("REGISTER", "db", "10.0.0.6", 5432, "ID", "c")
     label = "__meta_rollcall_"
@@ -61,8 +65,9 @@ def test_targets_for_prometheus(server):
     assert (status, headers["content-type"], json.loads(text)) == (200, "application/json", [a, b])
     assert json.loads(ask(s, "GET", "/v1/prometheus/web?port=metrics")[2]) == [{**a, "targets": ["10.0.0.5:9100"]}]
     assert json.loads(ask(s, "GET", "/v1/prometheus/web?tag=blue")[2]) == [a]
-    assert [t["targets"] for t in json.loads(ask(s, "GET", "/v1/prometheus")[2])] == [["10.0.0.5:80"], ["[2001:db8::1]:80"],
-                                                                                      ["10.0.0.6:5432"]]
+    assert [t["targets"]
+            for t in json.loads(ask(s, "GET", "/v1/prometheus")[2])] == [["10.0.0.5:80"], ["[2001:db8::1]:80"],
+                                                                         ["10.0.0.6:5432"]]
     assert json.loads(ask(s, "GET", "/v1/prometheus/nobody")[2]) == []
 
 
@@ -89,8 +94,9 @@ scrape_configs:
     relabel_configs: [{{source_labels: [__meta_rollcall_id], target_label: id}}]
 """)
     with open(tmp_path / "log", "w+b") as log:
-        running = subprocess.Popen([program, f"--config.file={tmp_path}/prometheus.yml", f"--storage.tsdb.path={tmp_path}/data",
-                                    "--web.listen-address=127.0.0.1:0"], stdout=log, stderr=log)
+        running = subprocess.Popen([program, f"--config.file={tmp_path}/prometheus.yml",
+                                    f"--storage.tsdb.path={tmp_path}/data", "--web.listen-address=127.0.0.1:0"],
+                                   stdout=log, stderr=log)
         try:
             def listening():
                 return re.search(r"Listening on\W+address=(127\.0\.0\.1:\d+)", (tmp_path / "log").read_text())
@@ -127,8 +133,9 @@ def test_envoy_discovers_endpoints(server):
     assert status == 200 and reply["type_url"].endswith("v3.ClusterLoadAssignment")
     web, nobody = reply["resources"]
     assert web["@type"] == reply["type_url"] and web["cluster_name"] == "web"
-    assert [(e["priority"], [(i["endpoint"]["address"]["socket_address"], i["health_status"], i["load_balancing_weight"])
-                             for i in e["lb_endpoints"]]) for e in web["endpoints"]] == [
+    assert [(e["priority"],
+             [(i["endpoint"]["address"]["socket_address"], i["health_status"], i["load_balancing_weight"])
+              for i in e["lb_endpoints"]]) for e in web["endpoints"]] == [
         (0, [({"address": "10.0.0.5", "port_value": 80}, "HEALTHY", 3)]),
         (1, [({"address": "10.0.0.6", "port_value": 80}, "UNHEALTHY", 1)])]
     assert (nobody["cluster_name"], nobody["endpoints"]) == ("nobody", [])
@@ -152,7 +159,8 @@ def test_a_query_over_http_is_answered_as_in_dns(server):
         "NOERROR", 0, ["1 instance of my_web, 0 of them in the answers.", "a is left out: it is starting.",
                        "So there is no record of this type."], "14 (1 starting)")
     s.call("REPORT", "my_web", "a", "PASSING")
-    assert query("MY_web.service.local.", "a")[:3] == ("NOERROR", 1, ["1 instance of my_web, 1 of them in the answers."])
+    assert query("MY_web.service.local.", "a")[:3] == ("NOERROR", 1,
+                                                       ["1 instance of my_web, 1 of them in the answers."])
     assert query("v1.my-web.service.local", "SRV")[2] == ["1 instance of my_web with v1, 1 of them in the answers."]
     assert query("a.my-web.service.local", "TXT")[2][0].startswith("This is the instance a of my_web")
     assert query("example.org", "A")[::2] == ("REFUSED", ["The name is in none of the domains of this server."])

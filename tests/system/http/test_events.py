@@ -14,12 +14,15 @@ def test_a_stream_begins_with_what_is_there(server):
     s.call("REGISTER", "web", "10.0.0.5", 80, "ID", "a")
     s.call("REGISTER", "db", "10.0.0.6", 5432, "ID", "b")
     stream = EventStream(s)
-    assert stream.until_live() == ["reset", ("present", "web", "a", "none", "passing"), ("present", "db", "b", "none", "passing")]
+    assert stream.until_live() == ["reset", ("present", "web", "a", "none", "passing"),
+                                   ("present", "db", "b", "none", "passing")]
     s.call("REGISTER", "web", "10.0.0.7", 80, "ID", "c")
     event, data = stream.next()
     assert event == "change" and stream.id == data["revision"]
-    assert {k: data[k] for k in ("kind", "service", "id", "old", "new", "address", "port", "registered", "served", "states")} == {
-        "kind": "registered", "service": "web", "id": "c", "old": "none", "new": "passing", "address": "10.0.0.7", "port": 80,
+    assert {k: data[k]
+            for k in ("kind", "service", "id", "old", "new", "address", "port", "registered", "served", "states")} == {
+        "kind": "registered", "service": "web", "id": "c", "old": "none", "new": "passing", "address": "10.0.0.7",
+        "port": 80,
         "registered": 2, "served": 2, "states": {"passing": 2}}
     s.call("DEREGISTER", "web", "c")
     assert brief(stream.next()) == ("change", "web", "c", "passing", "none")
@@ -40,7 +43,8 @@ def test_a_stream_goes_on_where_it_was(server):
     assert EventStream(s, "?last=1").until_live() == changes[1:]
     for i in range(16):
         s.call("REGISTER", "db", "10.0.0.6", 5432 + i)
-    assert EventStream(s, last_event_id=stream.id).until_live()[0] == "reset"  # the history does not reach back that far
+    # the history does not reach back that far
+    assert EventStream(s, last_event_id=stream.id).until_live()[0] == "reset"
     assert EventStream(s, last_event_id=2 ** 63 - 1).until_live()[0] == "reset"  # of another life of the server
 
 

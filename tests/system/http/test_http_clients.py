@@ -1,4 +1,5 @@
-"""HTTP with the clients that people have: curl, Python's consul (Debian's python3-consul), the npm packages for Consul."""
+"""HTTP with the clients that people have: curl, Python's consul (Debian's python3-consul), the npm packages for
+Consul."""
 
 import json
 import os
@@ -25,8 +26,8 @@ def client(server):
 # ── Python's consul ──
 
 def test_python_registers_and_dns_finds_it(client):
-    assert client.agent.service.register("user_service", "user_service-1", address="10.0.0.5", port=8080, tags=["v1", "blue"],
-                                         check=consul.Check.ttl("10s"))
+    assert client.agent.service.register("user_service", "user_service-1", address="10.0.0.5", port=8080,
+                                         tags=["v1", "blue"], check=consul.Check.ttl("10s"))
     service = client.agent.services()["user_service-1"]
     assert (service["Service"], service["Address"], service["Port"], service["Tags"]) == \
         ("user_service", "10.0.0.5", 8080, ["v1", "blue"])
@@ -57,7 +58,8 @@ def test_python_waits_for_a_change(client):
     waiting = subprocess.Popen([sys.executable, "-c", f"""
 import consul
 c = consul.Consul(host="127.0.0.1", port={client.http.port})
-print(c.health.service("web", index={index}, wait="30s")[1][0]["Service"]["Address"])"""], stdout=subprocess.PIPE, text=True)
+print(c.health.service("web", index={index}, wait="30s")[1][0]["Service"]["Address"])"""], stdout=subprocess.PIPE,
+                               text=True)
     wait_until(lambda: client.rollcall.redis().info("http")["http_waiting"] == 1)
     client.agent.service.register("api", address="10.0.0.8", port=80)
     assert client.rollcall.redis().info("http")["http_waiting"] == 1  # who waits for one service sleeps on
@@ -91,15 +93,16 @@ def test_python_maintenance_checks_and_catalog(client):
 # ── curl ──
 
 def curl(s, path, *args):
-    done = subprocess.run(["curl", "-sS", "--max-time", "20", *args, f"http://{s.http}{path}"], capture_output=True, text=True,
-                          timeout=PATIENCE_S)
+    done = subprocess.run(["curl", "-sS", "--max-time", "20", *args, f"http://{s.http}{path}"], capture_output=True,
+                          text=True, timeout=PATIENCE_S)
     assert done.returncode == 0, done.stderr
     return done.stdout
 
 
 def test_curl_registers_from_a_file_and_over_a_unix_socket(server, tmp_path):
     s = server(http="127.0.0.1:0,unix:{folder}/http.sock")
-    (tmp_path / "web.json").write_text(json.dumps({"Name": "web", "ID": "host:web:80", "Address": "10.0.0.5", "Port": 80}))
+    (tmp_path / "web.json").write_text(json.dumps({"Name": "web", "ID": "host:web:80", "Address": "10.0.0.5",
+                                                   "Port": 80}))
     assert curl(s, "/v1/agent/service/register", "-T", str(tmp_path / "web.json"), "-w", "%{http_code}") == "200"
     assert list(json.loads(curl(s, "/v1/agent/services", "--unix-socket", os.path.join(s.folder, "http.sock")))) == \
         ["host:web:80"]
@@ -130,7 +133,8 @@ def test_npm_consul_registers_and_watches(server, node_modules):
 const Consul = require("consul");
 const consul = new Consul({{host: "{host}", port: {port}}});
 (async () => {{
-  await consul.agent.service.register({{name: "web", id: "web-1", address: "10.0.0.5", port: 80, check: {{ttl: "10s"}}}});
+  await consul.agent.service.register(
+    {{name: "web", id: "web-1", address: "10.0.0.5", port: 80, check: {{ttl: "10s"}}}});
   await consul.agent.check.pass("service:web-1");
   const seen = [];
   const watch = consul.watch({{method: consul.health.service, options: {{service: "web", passing: true}}}});
@@ -141,8 +145,8 @@ const consul = new Consul({{host: "{host}", port: {port}}});
   }});
   watch.on("error", (e) => {{ console.error(e); process.exit(1); }});
 }})();"""
-    done = subprocess.run(["node", "-e", script], env={**os.environ, "NODE_PATH": str(node_modules)}, capture_output=True,
-                          text=True, timeout=PATIENCE_S)
+    done = subprocess.run(["node", "-e", script], env={**os.environ, "NODE_PATH": str(node_modules)},
+                          capture_output=True, text=True, timeout=PATIENCE_S)
     assert (done.stdout, done.stderr) == ("[1,0]\n", "")
 
 
@@ -152,7 +156,8 @@ def test_npm_consul_client_follows_an_address(server, node_modules):
     script = f"""
 const {{ Catalog }} = require("@creditkarma/consul-client");
 const catalog = new Catalog(["http://{s.http}"]);
-const register = (address) => catalog.registerEntity({{Node: "n1", Address: address, Service: {{Service: "db", Port: 5432}}}});
+const register = (address) =>
+  catalog.registerEntity({{Node: "n1", Address: address, Service: {{Service: "db", Port: 5432}}}});
 (async () => {{
   await register("10.0.0.7");
   const seen = [];
@@ -162,7 +167,7 @@ const register = (address) => catalog.registerEntity({{Node: "n1", Address: addr
     else {{ console.log(JSON.stringify(seen)); process.exit(0); }}
   }});
 }})();"""
-    done = subprocess.run(["node", "-e", script], env={**os.environ, "NODE_PATH": str(node_modules)}, capture_output=True,
-                          text=True, timeout=PATIENCE_S)
+    done = subprocess.run(["node", "-e", script], env={**os.environ, "NODE_PATH": str(node_modules)},
+                          capture_output=True, text=True, timeout=PATIENCE_S)
     assert (done.stdout, done.stderr) == ('["10.0.0.7:5432","10.0.0.8:5432"]\n', "")
     wait_until(lambda: s.ask("db.service.local", "A") == ["10.0.0.8"])

@@ -1,4 +1,5 @@
-"""HTTP at several nodes that share a registry: each is an agent of its own, as Consul's clients expect, and all know everything."""
+"""HTTP at several nodes that share a registry: each is an agent of its own, as Consul's clients expect, and all know
+everything."""
 
 import concurrent.futures
 import json

@@ -32,7 +32,8 @@ def test_a_token_may_do_what_its_line_says(server, tmp_path):
     assert register(s, "db", "operator-1234") == 200
     assert json.loads(ask(s, "GET", "/v1/health/service/web")[2])[0]["Service"]["Service"] == "web"
     assert ask(s, "GET", "/v1/health/service/db")[0] == 403
-    assert [ask(s, "GET", f"/v1/query?name={name}.service.local")[0] for name in ("web", "db", "nobody")] == [200, 403, 200]
+    assert [ask(s, "GET", f"/v1/query?name={name}.service.local")[0]
+            for name in ("web", "db", "nobody")] == [200, 403, 200]
     assert ask(s, "GET", "/v1/health/service/db", headers={"Authorization": "Bearer deploy-12345"})[0] == 200
     assert ask(s, "GET", "/v1/health/service/db?token=deploy-12345")[0] == 200
     assert list(json.loads(ask(s, "GET", "/v1/catalog/services")[2])) == ["web"]  # what it may read
@@ -60,8 +61,8 @@ def test_a_reload_takes_a_token_away_from_who_waits(server, tmp_path):
 
 
 def test_an_address_beyond_the_loopback_needs_tokens(server):
-    done = subprocess.run([os.environ["ROLLCALLD"], "--dev", "--http", "0.0.0.0:0", "-t"], capture_output=True, text=True,
-                          timeout=PATIENCE_S)
+    done = subprocess.run([os.environ["ROLLCALLD"], "--dev", "--http", "0.0.0.0:0", "-t"], capture_output=True,
+                          text=True, timeout=PATIENCE_S)
     assert done.returncode != 0 and "set tokens, or insecure = yes" in done.stderr
 
 
@@ -69,14 +70,16 @@ def test_an_address_beyond_the_loopback_needs_tokens(server):
 
 def certificates(folder):
     """A CA, and a certificate for 127.0.0.1 signed by it, for both sides."""
-    run = lambda *args: subprocess.run(["openssl", *args], cwd=folder, check=True, capture_output=True, timeout=PATIENCE_S)
+    def run(*args):
+        return subprocess.run(["openssl", *args], cwd=folder, check=True, capture_output=True, timeout=PATIENCE_S)
+
     run("req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-keyout", "ca.key", "-out",
         "ca.pem", "-subj", "/CN=ca", "-days", "2")
-    run("req", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-keyout", "one.key", "-out", "one.csr",
-        "-subj", "/CN=one")
+    run("req", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-keyout", "one.key",
+        "-out", "one.csr", "-subj", "/CN=one")
     (folder / "ext").write_text("subjectAltName=IP:127.0.0.1\n")
-    run("x509", "-req", "-in", "one.csr", "-CA", "ca.pem", "-CAkey", "ca.key", "-CAcreateserial", "-out", "one.pem", "-days",
-        "2", "-extfile", "ext")
+    run("x509", "-req", "-in", "one.csr", "-CA", "ca.pem", "-CAkey", "ca.key", "-CAcreateserial", "-out", "one.pem",
+        "-days", "2", "-extfile", "ext")
     os.chmod(folder / "one.key", 0o600)
 
 
@@ -122,7 +125,8 @@ def test_keepalive_pipelining_and_head(server):
 def test_what_is_too_large_or_malformed(server):
     s = server(options={"http.body_max": "1k"})
     assert ask(s, "PUT", "/v1/agent/service/register", "x" * 2000)[0] == 413
-    assert ask(s, "PUT", "/v1/agent/service/register", iter([b"x" * 600] * 4), headers={"Transfer-Encoding": "chunked"})[0] == 413
+    assert ask(s, "PUT", "/v1/agent/service/register", iter([b"x" * 600] * 4),
+               headers={"Transfer-Encoding": "chunked"})[0] == 413
     assert ask(s, "GET", "/v1/health/service/" + "a" * 20000)[0] in (414, 431)
     assert ask(s, "GET", "/v1/health/service/%zz")[0] == 400
     assert ask(s, "GET", "/v1/health/service/x?" + "&".join(f"a{n}=1" for n in range(30)))[0] == 400
@@ -176,23 +180,29 @@ def test_a_browser_is_told_where_a_page_is_from(server, tmp_path):
     drain = "/v1/instances/web/10-0-0-1-80?drain=yes"
     for origin in ("http://evil.example:8500", "http://1.evil.example", "null"):
         assert ask(s, "PUT", drain, headers={**browser, "Origin": origin})[0] == 403
-    for origin in ("http://127.0.0.1:8500", "http://[::1]:8500", "http://localhost:8500", "https://rollcall.example.com"):
+    for origin in ("http://127.0.0.1:8500", "http://[::1]:8500", "http://localhost:8500",
+                   "https://rollcall.example.com"):
         assert ask(s, "PUT", drain, headers={**browser, "Origin": origin})[0] == 200
     path = tmp_path / "tokens"
     path.write_text(TOKENS)
     path.chmod(0o600)
     s = server(options={"http.tokens": path})
     register(s, "web", "operator-1234")
-    assert ask(s, "PUT", drain, token="operator-1234", headers={**browser, "Origin": "http://rollcall.example.com:8500"})[0] == 200
+    assert ask(s, "PUT", drain, token="operator-1234",
+               headers={**browser, "Origin": "http://rollcall.example.com:8500"})[0] == 200
 
 
 def test_a_name_that_a_stranger_may_own_reads_nothing(server, tmp_path):
     """A page of evil.example whose name leads here since it was loaded is of the same origin for the browser."""
     s = server(options={"http.names": "example.com", "server.id": "node1.prod.example.net"})
     port = s.http.rsplit(":", 1)[1]
-    read = lambda host, target="/v1/agent/services", **more: ask(s, "GET", target, headers={"Host": host}, **more)[0]
-    for host in (f"127.0.0.1:{port}", "[::1]:8500", "localhost", "rollcall:8500", "localhost.", f"ns.service.local:{port}",
-                 "SERVICE.local.", "%", "example.com", "rollcall.Example.com:80", "node1.prod.example.net"):
+
+    def read(host, target="/v1/agent/services", **more):
+        return ask(s, "GET", target, headers={"Host": host}, **more)[0]
+
+    for host in (f"127.0.0.1:{port}", "[::1]:8500", "localhost", "rollcall:8500", "localhost.",
+                 f"ns.service.local:{port}", "SERVICE.local.", "%", "example.com", "rollcall.Example.com:80",
+                 "node1.prod.example.net"):
         assert read(host) == 200, host
     for host in ("evil.example", f"127.0.0.1.evil.example:{port}", "badexample.com", "example.com.evil.example",
                  "prod.example.net", "a..b", "x." * 200, "1.2.3.4x.y"):
@@ -206,7 +216,8 @@ def test_a_name_that_a_stranger_may_own_reads_nothing(server, tmp_path):
     path.write_text(TOKENS)
     path.chmod(0o600)
     s = server(options={"http.tokens": path})
-    assert read("evil.example", "/v1/health/service/web") == 421  # what everybody may read is not for pages of strangers
+    # what everybody may read is not for pages of strangers
+    assert read("evil.example", "/v1/health/service/web") == 421
     assert read("evil.example", "/v1/health/service/web", token="no-such-token") == 403
     assert read("rollcall.example.com", "/v1/health/service/web", token="deploy-12345") == 200
 
@@ -310,7 +321,8 @@ def test_who_sends_nothing_more_gets_its_reply(server):
     body = json.dumps({"Name": "api", "Port": 80})
     requests = {f"GET /v1/health/service/web?index={index}&wait=60s HTTP/1.1\r\nHost: x\r\n\r\n": b'"web"',
                 f"PUT /v1/agent/service/register HTTP/1.1\r\nHost: x\r\nContent-Length: {len(body)}\r\n\r\n{body}": b"",
-                "GET /v1/query?name=web.service.local HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n": b'"NOERROR"',  # built when asked for
+                # built when asked for
+                "GET /v1/query?name=web.service.local HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n": b'"NOERROR"',
                 "GET /v1/catalog/services?consistent HTTP/1.1\r\nHost: x\r\n\r\n": b'"web"'}
     with connect(s):  # another one, which the library looks at first
         for request, expected in list(requests.items()) * 20:
@@ -384,7 +396,8 @@ def test_a_path_that_is_none_is_named_so(server):
     s = server()
     for path in ("/v1/foo", "/foo"):
         status, headers, text = ask(s, "GET", path)
-        assert status == 404 and headers["content-type"].startswith("text/plain") and text.startswith("Invalid URL path: ")
+        assert status == 404 and headers["content-type"].startswith("text/plain") \
+            and text.startswith("Invalid URL path: ")
     assert ask(s, "GET", "/v1/kv/foo?raw")[::2] == (404, "")
 
 

@@ -1,5 +1,5 @@
-"""The web page in a real browser: headless Chromium through ChromeDriver, and axe-core, which knows what people with a screen
-reader or weak eyes stumble over."""
+"""The web page in a real browser: headless Chromium through ChromeDriver, and axe-core, which knows what people with a
+screen reader or weak eyes stumble over."""
 
 import itertools
 import os
@@ -45,7 +45,8 @@ def rows(b):
 
 def states(b):
     """{id: state} of the instances that can be seen."""
-    return b.run("return Object.fromEntries([...document.querySelectorAll('.instances li')].map(e => [e.dataset.id, e.dataset.state]))")
+    return b.run("return Object.fromEntries([...document.querySelectorAll('.instances li')].map(e => [e.dataset.id, "
+                 "e.dataset.state]))")
 
 
 def test_an_instance_appears_turns_red_and_leaves(page):
@@ -62,7 +63,8 @@ def test_an_instance_appears_turns_red_and_leaves(page):
     page.call("REPORT", "web", "web-1", "CRITICAL", "<b>refused</b>")
     b.wait(lambda: states(b) == {"web-1": "critical"} and rows(b) == ["web\n0/1"])
     b.wait(lambda: b.texts(".checks .output") == ["<b>refused</b>"])
-    red, green, blue = b.run("return getComputedStyle(document.querySelector('.state')).color.match(/\\d+/g).map(Number)")
+    red, green, \
+        blue = b.run("return getComputedStyle(document.querySelector('.state')).color.match(/\\d+/g).map(Number)")
     assert red > 1.5 * green and red > 1.5 * blue
     page.call("REGISTER", "web", "10.0.0.5", 80, "ID", "web-1", "TTL", "1s", "CHECK", "ttl 1h")
     b.wait(lambda: states(b) == {} and rows(b) == [], what="the lease ends")
@@ -73,7 +75,8 @@ def test_who_is_in_which_region_and_who_spills_over(server, chromium):
     s = server(config="[region eu]\n[region us]\n")
     b = chromium
     for one, region in (("a", "eu"), ("b", "eu"), ("c", "US"), ("d", "mars"), ("e", None)):
-        s.call("REGISTER", "web", "10.0.0.5", 80, "ID", one, "TTL", "1h", "CHECK", "ttl 1h", *(["REGION", region] if region else []))
+        s.call("REGISTER", "web", "10.0.0.5", 80, "ID", one, "TTL", "1h", "CHECK", "ttl 1h",
+               *(["REGION", region] if region else []))
         s.call("REPORT", "web", one, "PASSING")
     b.open(f"http://{s.http}/#/web")
     b.wait(lambda: b.texts(".region") == ["eu", "eu", "us", "mars (unknown)", ""])
@@ -100,7 +103,8 @@ def shown_after_ms(page, service):
 
 def test_a_change_is_seen_at_once(page):
     numbers = itertools.count()
-    sometimes(lambda: 0 <= shown_after_ms(page, f"web-{next(numbers)}") < SHOWN_MS, 20, f"it is seen within {SHOWN_MS} ms")
+    sometimes(lambda: 0 <= shown_after_ms(page, f"web-{next(numbers)}") < SHOWN_MS, 20,
+              f"it is seen within {SHOWN_MS} ms")
 
 
 def test_the_query_box_tells_what_dig_would_and_why(page):
@@ -113,7 +117,8 @@ def test_the_query_box_tells_what_dig_would_and_why(page):
     assert b.texts("#answer li") == ["2 instances of web, 1 of them in the answers.",
                                      "web-1 is left out: it is critical, and its check said: no answer."]
     shown = b.run("return document.querySelector('#answer pre').textContent").split("\n")
-    dug = subprocess.run(["dig", "+noall", "+answer", "@127.0.0.1", "-p", str(page.dns.port), "web.service.local", "SRV"],
+    dug = subprocess.run(["dig", "+noall", "+answer", "@127.0.0.1", "-p", str(page.dns.port), "web.service.local",
+                          "SRV"],
                          capture_output=True, text=True, check=True).stdout.split()
     assert [line.split() for line in shown if "SRV\t0" in line] == [dug]
 
@@ -148,7 +153,8 @@ def test_who_has_no_token_is_asked_once(server, chromium, tmp_path):
     b.open(f"http://{s.http}/")
     b.wait(lambda: b.texts("#ask-title") == ["Token"])
     b.type("#ask-input", "a-wrong-one\n")
-    b.wait(lambda: b.run("return document.querySelector('#ask').open && document.querySelector('#ask-input').value === ''"))
+    b.wait(lambda: b.run("return document.querySelector('#ask').open && document.querySelector('#ask-input').value "
+                         "=== ''"))
     b.click("#ask-no")
     b.wait(lambda: b.texts("#link") == ["Permission denied"] or b.texts("#link") == ["ACL not found"])
     assert b.texts("#ask-title") == []
@@ -173,7 +179,8 @@ def test_ten_thousand_services_are_a_screenful_of_rows(page):
     pipe.execute()
     b.wait(lambda: b.texts("#totals") == ["10,000 services, 10,000 of 10,000 instances answering"])
     assert len(rows(b)) < 60
-    sometimes(lambda: sorted(frames_ms(b))[30] < 34, what="half of the frames at least take less than two of a screen's")
+    sometimes(lambda: sorted(frames_ms(b))[30] < 34,
+              what="half of the frames at least take less than two of a screen's")
     b.type("#find", "7777")
     b.wait(lambda: rows(b) == ["service-07777\n1/1"])
     b.type("#find", "\n")
@@ -199,7 +206,8 @@ def axe(tmp_path_factory):
     if shutil.which("npm") is None:
         pytest.skip("apt-get install nodejs npm")
     folder = tmp_path_factory.mktemp("npm")
-    done = subprocess.run(["npm", "install", "--silent", "--no-audit", "--no-fund", "--prefix", str(folder), "axe-core@4"],
+    done = subprocess.run(["npm", "install", "--silent", "--no-audit", "--no-fund", "--prefix", str(folder),
+                           "axe-core@4"],
                           capture_output=True, text=True, timeout=PATIENCE_S)
     if done.returncode != 0:
         pytest.skip(f"npm install axe-core: {done.stderr[-200:]}")
@@ -223,7 +231,8 @@ def test_axe_finds_nothing_serious(page, axe, is_dark, width):
             b.click("#query button")
             b.wait(lambda: b.texts(".verdict"))
             b.run(axe)
-            found = b.run("return axe.run().then((r) => r.violations.map((v) => [v.impact, v.id, v.nodes.map((n) => n.html)]))")
+            found = b.run("return axe.run().then((r) => r.violations.map((v) => [v.impact, v.id, v.nodes.map((n) => "
+                          "n.html)]))")
             assert [v for v in found if v[0] in ("serious", "critical")] == []
     finally:
         b.look(True)
@@ -237,13 +246,15 @@ def test_a_picture_for_the_readme(page, tmp_path):
     for net, name in enumerate([*others, "user_service"]):
         for i in range(1, 5 if name == "user_service" else 4):
             one = f"{name.replace('_', '-')}-{i}"
-            page.call("REGISTER", name, f"10.0.{net}.{i}", 8080, "ID", one, "TTL", f"{i * 25}s", "TAG", f"v{i % 2 + 1}", "CHECK", "ttl 1h")
+            page.call("REGISTER", name, f"10.0.{net}.{i}", 8080, "ID", one, "TTL", f"{i * 25}s", "TAG", f"v{i % 2 + 1}",
+                      "CHECK", "ttl 1h")
             page.call("REPORT", name, one, "PASSING", "200 OK, 2 ms")
     page.call("REPORT", "user_service", "user-service-3", "CRITICAL", "connect to 10.0.12.3:8080: Connection refused")
     page.call("REPORT", "user_service", "user-service-2", "WARNING", "pool is at 91 %")
     page.call("DRAIN", "mailer", "mailer-1")
     b.open(f"http://{page.http}/#/user_service")
-    b.wait(lambda: len(states(b)) == 4 and b.run("return document.querySelector('#name').value") == "user_service.service.local")
+    b.wait(lambda: len(states(b)) == 4 and b.run("return document.querySelector('#name').value") ==
+           "user_service.service.local")
     b.click("#query button")
     b.wait(lambda: b.texts(".verdict b") == ["NOERROR"])
     b.run("document.activeElement.blur()")
@@ -256,6 +267,6 @@ def test_the_page_is_small_and_asks_nobody_else(page):
     b = page.page
     loaded = b.run("return [location.href, ...performance.getEntriesByType('resource').map((e) => e.name)]")
     assert all(url.startswith(f"http://{page.http}/") for url in loaded)
-    size = b.run("return Promise.all(arguments[0].filter((u) => !u.includes('/v1/')).map((u) => fetch(u).then((r) => r.arrayBuffer())))"
-                 ".then((all) => all.reduce((sum, a) => sum + a.byteLength, 0))", loaded)
+    size = b.run("return Promise.all(arguments[0].filter((u) => !u.includes('/v1/')).map((u) => fetch(u).then((r) => "
+                 "r.arrayBuffer()))).then((all) => all.reduce((sum, a) => sum + a.byteLength, 0))", loaded)
     assert 10_000 < size < PAGE_MAX

@@ -121,7 +121,8 @@ def test_a_64_of_ipv6_is_one_client(server):
         host.run("ip", "link", "set", "lo", "up")
         for address in ("2001:db8::1", "2001:db8::2", "2001:db8::3", "2001:db8:0:1::1"):
             host.run("ip", "address", "add", f"{address}/128", "dev", "lo", "nodad")
-        s = server(options={"dns.tcp_clients_per_address": 2, "dns.tcp_idle": "5m", "server.workers": 1}, dns="[2001:db8::1]:0")
+        s = server(options={"dns.tcp_clients_per_address": 2, "dns.tcp_idle": "5m", "server.workers": 1},
+                   dns="[2001:db8::1]:0")
 
         def connect(address):
             return socket.create_connection((s.dns.host, s.dns.port), PATIENCE_S, source_address=(address, 0))

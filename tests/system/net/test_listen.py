@@ -1,4 +1,5 @@
-"""Listening sockets: families, many addresses, ports shared by the workers and nobody else, Unix sockets, privileges."""
+"""Listening sockets: families, many addresses, ports shared by the workers and nobody else, Unix sockets,
+privileges."""
 
 import os
 import pwd
@@ -22,8 +23,8 @@ def ask_all(address, name, times=16):
 
 
 def run_rollcalld(*args):
-    return subprocess.run([os.environ["ROLLCALLD"], *args, "-o", "http.listen="], stdin=subprocess.DEVNULL, capture_output=True, text=True,
-                          timeout=PATIENCE_S)
+    return subprocess.run([os.environ["ROLLCALLD"], *args, "-o", "http.listen="], stdin=subprocess.DEVNULL,
+                          capture_output=True, text=True, timeout=PATIENCE_S)
 
 
 def test_both_families_both_transports_two_workers(server):
@@ -235,7 +236,8 @@ def test_root_is_dropped_for_good(server):
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root can become somebody else")
 def test_without_privileges_the_hint_says_what_is_missing(server):
     done = subprocess.run(["setpriv", "--reuid=65534", "--regid=65534", "--clear-groups", "--inh-caps=-all",
-                           os.environ["ROLLCALLD"], "--dev", "--dns", "127.0.0.1:53", "--registry", "127.0.0.1:0", "-o", "http.listen="],
+                           os.environ["ROLLCALLD"], "--dev", "--dns", "127.0.0.1:53", "--registry", "127.0.0.1:0",
+                           "-o", "http.listen="],
                           capture_output=True, text=True, timeout=PATIENCE_S, cwd="/")
     if done.returncode == 126:
         pytest.skip("the build folder is closed to others")

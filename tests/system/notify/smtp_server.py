@@ -1,4 +1,5 @@
-"""Mail servers in the process of the test: a real one, aiosmtpd, which keeps what it gets; and one that stops to answer."""
+"""Mail servers in the process of the test: a real one, aiosmtpd, which keeps what it gets; and one that stops to
+answer."""
 
 import asyncio
 import socket
@@ -10,8 +11,8 @@ smtp = pytest.importorskip("aiosmtpd.smtp", reason="python3-aiosmtpd is not inst
 
 
 class Mailbox:
-    """On 127.0.0.1, at a port of its own. `options` as those of aiosmtpd's SMTP. Who is called nobody is refused, and so is every mail
-    while `is_full`. mails: (sender, [recipients], text)."""
+    """On 127.0.0.1, at a port of its own. `options` as those of aiosmtpd's SMTP. Who is called nobody is refused, and
+    so is every mail while `is_full`. mails: (sender, [recipients], text)."""
 
     def __init__(self, **options):
         self.mails = []
@@ -43,8 +44,8 @@ class Mailbox:
 
 
 class SilentMailbox:
-    """Takes a mail, and refuses one for nobody, but never answers QUIT. `mute_at`: from the line on that begins so it says nothing;
-    b"": from the beginning."""
+    """Takes a mail, and refuses one for nobody, but never answers QUIT. `mute_at`: from the line on that begins so it
+    says nothing; b"": from the beginning."""
 
     def __init__(self, mute_at=b"QUIT"):
         self.mute_at, self.is_mute = mute_at, threading.Event()
@@ -74,7 +75,8 @@ class SilentMailbox:
                 break
             if not in_mail:
                 in_mail = line.startswith(b"DATA")
-                peer.sendall(b"550-nobody\r\n550 here\r\n" if b"<nobody" in line else b"354 go on\r\n" if in_mail else b"250 OK\r\n")
+                peer.sendall(b"550-nobody\r\n550 here\r\n" if b"<nobody" in line else b"354 go on\r\n"
+                             if in_mail else b"250 OK\r\n")
         self.is_mute.set()
 
     def hang_up(self):

@@ -1,5 +1,5 @@
-"""Messages on their way: `rollcall notify test` sends one by mail, webhook, program and syslog, and tells what is wrong with those that
-do not work. The first server runs in the sandbox that knows no programs."""
+"""Messages on their way: `rollcall notify test` sends one by mail, webhook, program and syslog, and tells what is wrong
+with those that do not work. The first server runs in the sandbox that knows no programs."""
 
 import base64
 import hashlib
@@ -21,8 +21,8 @@ from waiting import PATIENCE_S, wait_until
 
 
 class Hook:
-    """A web server that keeps what is posted to it. `statuses`: of the next answers; then 200, but 400 for who says GTUBE. It answers while
-    `is_open`."""
+    """A web server that keeps what is posted to it. `statuses`: of the next answers; then 200, but 400 for who says
+    GTUBE. It answers while `is_open`."""
 
     def __init__(self):
         hook = self
@@ -54,8 +54,9 @@ class Hook:
 
 
 def make_certificate(folder):
-    subprocess.run(["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:prime256v1", "-nodes", "-keyout", "key.pem",
-                    "-out", "cert.pem", "-subj", "/CN=mail", "-addext", "subjectAltName=DNS:mail.localhost", "-days", "2"],
+    subprocess.run(["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:prime256v1", "-nodes",
+                    "-keyout", "key.pem", "-out", "cert.pem", "-subj", "/CN=mail",
+                    "-addext", "subjectAltName=DNS:mail.localhost", "-days", "2"],
                    cwd=folder, check=True, capture_output=True)
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.load_cert_chain(folder / "cert.pem", folder / "key.pem")
@@ -139,7 +140,8 @@ class World:
     def __init__(self, folder, module_server):
         context = make_certificate(folder)
         self.plain, self.silent, self.hook = Mailbox(), SilentMailbox(), Hook()
-        self.safe = Mailbox(tls_context=context, auth_required=True, authenticator=lambda _server, _session, _envelope, _mechanism, data:
+        self.safe = Mailbox(tls_context=context, auth_required=True,
+                            authenticator=lambda _server, _session, _envelope, _mechanism, data:
                             smtp.AuthResult(success=data.password == b"open-sesame", handled=False))
         self.log = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
         self.log.bind(f"{folder}/log")
@@ -160,8 +162,8 @@ def world(tmp_path_factory, module_server):
 
 def try_one(server, name):
     """What `rollcall notify test NAME` says: (exit status, standard output, standard error)."""
-    done = subprocess.run([server.client, "--server", f"unix:{server.unix_path}", "notify", "test", name], capture_output=True, text=True,
-                          timeout=PATIENCE_S + 60, check=False)
+    done = subprocess.run([server.client, "--server", f"unix:{server.unix_path}", "notify", "test", name],
+                          capture_output=True, text=True, timeout=PATIENCE_S + 60, check=False)
     assert not re.search("sesame|" + LOGIN, done.stdout + done.stderr), "a secret is shown"
     return done.returncode, done.stdout, done.stderr
 
@@ -211,14 +213,16 @@ def test_mail_with_a_certificate_and_a_login(world):
     assert_arrives(world.server, "safe", "ops@example.com")
     assert world.safe.mails.pop()[0] == "registry@example.org"
     assert_fails(world.server, "stranger", "STARTTLS", "ca_file names who has signed its certificate")
-    assert_fails(world.server, "intruder", "> AUTH (hidden)\n", "user and password, or password_file, are not what it knows")
+    assert_fails(world.server, "intruder", "> AUTH (hidden)\n",
+                 "user and password, or password_file, are not what it knows")
     assert_fails(world.server, "anonymous", "< 530 ", "it wants a login")
     assert world.safe.mails == []
 
 
 def test_nobody_waits_for_the_answer_to_quit(world):
     assert_arrives(world.server, "silent", "ops@example.com")
-    assert_fails(world.server, "silent-no", "< 550-nobody\n< 550 here\n", "takes nothing for nobody@example.com (550-nobody)\n")
+    assert_fails(world.server, "silent-no", "< 550-nobody\n< 550 here\n",
+                 "takes nothing for nobody@example.com (550-nobody)\n")
     wait_until(lambda: world.silent.quits == 2, what="it has heard QUIT")
 
 
@@ -228,8 +232,8 @@ def test_a_mail_server_that_says_nothing_keeps_nobody(server, mute_at):
     silent = SilentMailbox(mute_at)
     section = f"[notify silent]\ntype = mail\nserver = 127.0.0.1:{silent.port}\nto = ops@example.com\n"
     s = server(config=section)
-    waiting = subprocess.Popen([s.client, "--server", f"unix:{s.unix_path}", "notify", "test", "silent"], stdout=subprocess.DEVNULL,
-                               stderr=subprocess.PIPE, text=True)
+    waiting = subprocess.Popen([s.client, "--server", f"unix:{s.unix_path}", "notify", "test", "silent"],
+                               stdout=subprocess.DEVNULL, stderr=subprocess.PIPE, text=True)
     assert silent.is_mute.wait(PATIENCE_S)
     assert_fails(s, "silent", "", "a sample for silent is on its way already")
     assert waiting.poll() is None
@@ -254,7 +258,8 @@ def test_a_webhook_is_signed(world):
 
 def test_a_webhook_that_fails(world):
     world.hook.statuses = [500, 403, 302]
-    for status, why in ((500, "HTTP 500: you sent Basic ****"), (403, "another user, password or secret"), (302, "url should name where this leads to")):
+    for status, why in ((500, "HTTP 500: you sent Basic ****"), (403, "another user, password or secret"),
+                        (302, "url should name where this leads to")):
         status_, out, err = try_one(world.server, "hook")
         assert status_ == 1 and f"< HTTP/1.0 {status} " in out and why in err
         assert PLACE[1:20] not in out + err
@@ -281,7 +286,8 @@ def test_a_message_that_is_refused_or_on_its_way_at_a_reload(server):
     s.call("REPORT", "web", "a", "PASSING")
     s.call("REPORT", "web", "a", "CRITICAL", "GTUBE")
     wait_until(lambda: len(hook.requests) == 2, what="it is told in other words")
-    assert [[e["why"] for e in json.loads(r[3])["events"] if e["id"]] for r in hook.requests] == [["ttl 1h: GTUBE"], [""]]
+    assert [[e["why"] for e in json.loads(r[3])["events"] if e["id"]]
+            for r in hook.requests] == [["ttl 1h: GTUBE"], [""]]
     hook.is_open.clear()
     s.call("REPORT", "web", "a", "PASSING")
     wait_until(lambda: len(hook.requests) == 3, what="the end is on its way")
@@ -322,7 +328,8 @@ command = {folder}/sendmail --account ops
 
 def test_programs(server):
     s = server(config=PROGRAMS, files={
-        "tell": '#!/bin/sh\necho "$1 $2 $ROLLCALL_NOTIFIER ${ROLLCALL_TEXT%%:*}" > "${0%/*}/told"\ncat >> "${0%/*}/told"\n',
+        "tell": '#!/bin/sh\necho "$1 $2 $ROLLCALL_NOTIFIER ${ROLLCALL_TEXT%%:*}" > "${0%/*}/told"\n'
+                'cat >> "${0%/*}/told"\n',
         "sendmail": '#!/bin/sh\necho "$*" > "${0%/*}/letter"\ncat >> "${0%/*}/letter"\n'})
     os.chmod(s.path("tell"), 0o755)
     os.chmod(s.path("sendmail"), 0o755)
@@ -335,5 +342,6 @@ def test_programs(server):
     assert_arrives(s, "letter", s.path("sendmail"))
     with open(s.path("letter"), encoding="utf-8", newline="") as f:
         arguments, _date, sender, text = f.read().split("\n", 3)
-    assert (arguments, sender) == ("--account ops -i -f rollcall@example.com ops@example.com root", "From: rollcall <rollcall@example.com>")
+    assert (arguments, sender) == ("--account ops -i -f rollcall@example.com ops@example.com root",
+                                   "From: rollcall <rollcall@example.com>")
     assert "\n\ntest message for letter\n" in text and "\r" not in text

@@ -24,7 +24,8 @@ def messages(s):
 
 def told(s):
     """What each message lists: [["empty web", "critical web/a"], ...]."""
-    return [[f"{e['event']} {e['service'] or ''}" + (f"/{e['id']}" if e["id"] else "") for e in m["events"]] for m in messages(s)]
+    return [[f"{e['event']} {e['service'] or ''}" + (f"/{e['id']}" if e["id"] else "") for e in m["events"]]
+            for m in messages(s)]
 
 
 def event(words):
@@ -64,7 +65,8 @@ def test_a_crash_tells_nothing_twice(server):
 
 
 def test_a_successor_goes_on(server):
-    s = server(config=CONFIG, dns=f"127.0.0.1:{free_port()}", registry=f"127.0.0.1:{free_port()}", http=f"127.0.0.1:{free_port()}")
+    s = server(config=CONFIG, dns=f"127.0.0.1:{free_port()}", registry=f"127.0.0.1:{free_port()}",
+               http=f"127.0.0.1:{free_port()}")
     register(s)
     report(s, "CRITICAL")
     wait_until(lambda: told(s) == [FAILED], what="the failure is told")
@@ -105,7 +107,8 @@ def test_the_last_node_tells_that_etcd_is_lost(cluster):
 
 
 def test_a_rack_fails(server):
-    """A thousand instances at once are one message, and who hangs keeps nobody from hearing it, nor from being answered."""
+    """A thousand instances at once are one message, and who hangs keeps nobody from hearing it, nor from being
+    answered."""
     with socket.create_server(("127.0.0.1", 0)) as silent:
         hang = f"[notify hang]\ntype = webhook\nurl = http://127.0.0.1:{silent.getsockname()[1]}/\ngroup = 0\n"
         s = server(config=CONFIG.replace("300ms", "2s") + hang)

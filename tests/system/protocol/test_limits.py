@@ -1,5 +1,5 @@
-"""Every kind of noise and greed on the protocol's port: a clear answer or a closed connection, bounded memory, and the next
-good request is answered."""
+"""Every kind of noise and greed on the protocol's port: a clear answer or a closed connection, bounded memory, and the
+next good request is answered."""
 
 import os
 import random
@@ -60,8 +60,8 @@ def test_lost_framing_is_told_and_closed(server, noise):
 
 
 @pytest.mark.parametrize("noise", [
-    b"REGISTER \"web\n", b"A 'b'c\n", b"*2\r\n$4\r\nPING\r\n$3\r\na\0b\r\n", b"\0\0\0\n", b"\xff\xfe\n", b"RENEW \x00 a\n",
-    b"A " * 2000 + b"\n", b"*1\r\n$0\r\n\r\n",
+    b"REGISTER \"web\n", b"A 'b'c\n", b"*2\r\n$4\r\nPING\r\n$3\r\na\0b\r\n", b"\0\0\0\n", b"\xff\xfe\n",
+    b"RENEW \x00 a\n", b"A " * 2000 + b"\n", b"*1\r\n$0\r\n\r\n",
 ], ids=lambda n: repr(n[:24]))
 def test_a_wrong_request_is_told_and_skipped(server, noise):
     s = server()
@@ -149,7 +149,8 @@ def test_a_million_pipelined_errors(server):
 
 
 def test_a_client_that_asks_and_does_not_read(server):
-    """Its requests wait in its own socket; the server keeps a bounded part. When it reads, it gets everything in order."""
+    """Its requests wait in its own socket; the server keeps a bounded part. When it reads, it gets everything in
+    order."""
     s = server(env=MEASURED)
     s.call("REGISTER", "web", "10.0.0.1", 80, "ID", "a", "TTL", "1h")
     n = 200000
@@ -176,7 +177,8 @@ def test_a_client_that_asks_and_does_not_read(server):
 
 
 def test_a_flood_of_long_requests_leaves_room_for_others(server):
-    """Each LIST takes milliseconds, and a connection may send ten thousand at once: others have their turn in between."""
+    """Each LIST takes milliseconds, and a connection may send ten thousand at once: others have their turn in
+    between."""
     s = server(options={"registry.output_max": "64k"})
     p = s.redis().pipeline(transaction=False)
     for i in range(2000):
@@ -192,7 +194,8 @@ def test_a_flood_of_long_requests_leaves_room_for_others(server):
     for _ in range(20):
         with connect(s) as c:
             assert c.call("PING") == "PONG"
-    assert s.redis().info("clients")["requests_total"] < asked + 10000  # nobody waited for the end of a connection's flood
+    # nobody waited for the end of a connection's flood
+    assert s.redis().info("clients")["requests_total"] < asked + 10000
     wait_until(lambda: s.ask("web0.service.local") == [], what="leases end meanwhile")
     assert asked < 40000, "the flood was over before anybody could suffer from it"
     for c in floods:
@@ -204,7 +207,8 @@ def test_the_end_of_a_session_with_ten_thousand_instances(server):
     s = server()
     n = 10000
     with connect(s) as c:
-        out = b"".join(encode("REGISTER", "web", "10.0.0.1", 1 + i, "ID", f"i{i}", "TTL", "1h", "SESSION") for i in range(n))
+        out = b"".join(encode("REGISTER", "web", "10.0.0.1", 1 + i, "ID", f"i{i}", "TTL", "1h", "SESSION")
+                       for i in range(n))
         sender = threading.Thread(target=c.send_raw, args=(out,))
         sender.start()
         for i in range(n):

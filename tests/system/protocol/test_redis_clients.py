@@ -51,7 +51,8 @@ def test_redis_cli_in_resp3_and_from_a_script(server):
 def test_redis_cli_pipes_a_file(server):
     """--pipe sends everything at once, then an ECHO to know the end of the replies."""
     s = server()
-    out = s.redis_cli("--pipe", stdin="".join(f"REGISTER web 10.0.0.5 {p}\r\nRENEW web 10-0-0-5-{p}\r\n" for p in range(1, 2001)))
+    out = s.redis_cli("--pipe", stdin="".join(f"REGISTER web 10.0.0.5 {p}\r\nRENEW web 10-0-0-5-{p}\r\n"
+                                              for p in range(1, 2001)))
     assert "errors: 0, replies: 4000" in out
     assert s.redis().info("registry")["instances"] == 2000
 
@@ -85,7 +86,8 @@ class Terminal:
         except OSError as error:  # a chroot without devpts
             pytest.skip(f"no terminal to be had: {error}")
         fcntl.ioctl(inner, termios.TIOCSWINSZ, struct.pack("HHHH", 40, 120, 0, 0))
-        self.process = subprocess.Popen(command, stdin=inner, stdout=inner, stderr=inner, env={**os.environ, "TERM": "dumb"})
+        self.process = subprocess.Popen(command, stdin=inner, stdout=inner, stderr=inner,
+                                        env={**os.environ, "TERM": "dumb"})
         os.close(inner)
 
     def type(self, text, until):
@@ -118,8 +120,9 @@ def test_redis_cli_knows_our_verbs(server):
 def test_redis_benchmark_renews(server):
     s = server()
     s.call("REGISTER", "web", "10.0.0.5", 80, "ID", "a", "TTL", "1h")
-    done = subprocess.run(["redis-benchmark", "-h", s.registry_host, "-p", str(s.registry_port), "-n", "100000", "-P", "64",
-                           "-c", "20", "RENEW", "web", "a"], capture_output=True, text=True, timeout=PATIENCE_S)
+    done = subprocess.run(["redis-benchmark", "-h", s.registry_host, "-p", str(s.registry_port), "-n", "100000",
+                           "-P", "64", "-c", "20", "RENEW", "web", "a"], capture_output=True, text=True,
+                          timeout=PATIENCE_S)
     assert done.returncode == 0, done.stdout + done.stderr
     assert "Error" not in done.stdout + done.stderr and "WARNING" not in done.stderr
     info = s.redis().info("registry")
@@ -129,7 +132,8 @@ def test_redis_benchmark_renews(server):
 # ── nc ──
 
 def nc(text, *args):
-    return subprocess.run(["nc", "-N", *args], input=text.encode(), capture_output=True, timeout=PATIENCE_S).stdout.decode()
+    return subprocess.run(["nc", "-N", *args], input=text.encode(), capture_output=True,
+                          timeout=PATIENCE_S).stdout.decode()
 
 
 def test_nc_gets_every_reply_before_the_end(server):
@@ -149,7 +153,8 @@ def test_inline_renewals_of_many_in_one_packet(server):
     for id, lease in leases.items():
         s.call("REGISTER", f"web-{id}", "10.0.0.1", 80, "ID", id, "TTL", lease)
     with RespClient((s.registry_host, s.registry_port)) as c:
-        c.send_raw("".join(f"RENEW web-{id} {id}\r\nDRAIN web-{id} {id} OFF\r\nRENEW web-{id} {id}\r\nRENEW nobody {id}\r\n"
+        c.send_raw("".join(f"RENEW web-{id} {id}\r\nDRAIN web-{id} {id} OFF\r\nRENEW web-{id} {id}\r\n"
+                           f"RENEW nobody {id}\r\n"
                            for id in leases).encode())
         for lease in leases.values():
             assert [c.read() for _ in range(3)] == [lease, 0, lease]
@@ -164,7 +169,8 @@ def test_nc_over_the_unix_socket(server):
 
 def test_nc_watches(server):
     s = server()
-    client = subprocess.Popen(["nc", s.registry_host, str(s.registry_port)], stdin=subprocess.PIPE, stdout=subprocess.PIPE)
+    client = subprocess.Popen(["nc", s.registry_host, str(s.registry_port)], stdin=subprocess.PIPE,
+                              stdout=subprocess.PIPE)
     try:
         client.stdin.write(b"WATCH web\n")
         client.stdin.flush()
@@ -272,7 +278,8 @@ def test_python_with_a_password(server, tmp_path):
 def test_list_for_people_and_programs(server):
     s = server()
     r = s.redis()
-    r.execute_command("REGISTER", "web", "10.0.0.5,2001:db8::1", 80, "ID", "a", "META", "k", "v", "TAG", "t", "PORT", "m", "9/udp")
+    r.execute_command("REGISTER", "web", "10.0.0.5,2001:db8::1", 80, "ID", "a", "META", "k", "v", "TAG", "t", "PORT",
+                      "m", "9/udp")
     r.execute_command("REGISTER", "db", "10.0.0.6", 5432, "TTL", "0")
     services = [pairs(x) for x in r.execute_command("LIST")]
     assert [x["name"] for x in services] == ["web", "db"]

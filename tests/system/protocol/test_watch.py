@@ -43,10 +43,12 @@ def test_a_stream_from_the_beginning(server):
     with connect(s) as c:
         assert c.call("WATCH") == "OK"
         frames, live = until_live(c)
-        assert [(f["type"], f["kind"], f["id"], f["old"], f["new"]) for f in frames] == [("snapshot", "present", "a", "none", "passing")]
+        assert [(f["type"], f["kind"], f["id"], f["old"], f["new"])
+                for f in frames] == [("snapshot", "present", "a", "none", "passing")]
         revision = s.call("REGISTER", "web", "10.0.0.2", 81, "ID", "b", "CHECK", "ttl 1h")[2]
         f = frame(c.read())
-        assert (f["type"], f["kind"], f["new"], f["address"], f["port"]) == ("change", "registered", "starting", "10.0.0.2", 81)
+        assert (f["type"], f["kind"], f["new"], f["address"],
+                f["port"]) == ("change", "registered", "starting", "10.0.0.2", 81)
         assert f["revision"] == revision > live
         s.call("REPORT", "web", "b", "CRITICAL")
         assert frame(c.read())["new"] == "critical"

@@ -1,5 +1,5 @@
-"""Names that are built when they are asked for: clients see nothing of it but that thousands of first questions at once, over
-UDP, may have to be asked again."""
+"""Names that are built when they are asked for: clients see nothing of it but that thousands of first questions at
+once, over UDP, may have to be asked again."""
 
 import random
 import socket

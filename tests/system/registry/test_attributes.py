@@ -1,5 +1,5 @@
-"""What an instance says of itself, on every way that it can go. An option of REGISTER that is new has to be added here, and then
-shows where it was forgotten."""
+"""What an instance says of itself, on every way that it can go. An option of REGISTER that is new has to be added here,
+and then shows where it was forgotten."""
 
 import json
 import urllib.request
@@ -8,13 +8,15 @@ import pytest
 import redis
 
 # All options but SESSION, which is of the connection.
-SAYS = {"ID": ["a"], "TTL": ["2h"], "WEIGHT": ["3"], "PRIORITY": ["2"], "TAG": ["blue"], "META": ["k", "v"], "PORT": ["stats", "9/udp"],
+SAYS = {"ID": ["a"], "TTL": ["2h"], "WEIGHT": ["3"], "PRIORITY": ["2"], "TAG": ["blue"], "META": ["k", "v"],
+        "PORT": ["stats", "9/udp"],
         "CHECK": ["ttl 15s"], "REGION": ["eu"], "ADDR": ["us", "203.0.113.7"]}
 OF_THE_MOMENT = ("left", "registered", "revision", "state", "served")
 
 
 def register(s, without=None):
-    s.call("REGISTER", "web", "10.0.0.5", 80, *(word for name, values in SAYS.items() if name != without for word in (name, *values)))
+    s.call("REGISTER", "web", "10.0.0.5", 80, *(word for name, values in SAYS.items() if name != without
+                                                for word in (name, *values)))
 
 
 def said(s):
@@ -43,7 +45,8 @@ def test_nothing_is_forgotten(server):
     other.cli("restore", s.path("backup.json"))
     assert said(other) == everything, "backup and restore"
     check = json.dumps({"Name": "more", "ServiceID": "web:a", "TTL": "20s"}).encode()
-    urllib.request.urlopen(urllib.request.Request(f"http://{s.http}/v1/agent/check/register", check, method="PUT"), timeout=20).close()
+    urllib.request.urlopen(urllib.request.Request(f"http://{s.http}/v1/agent/check/register", check, method="PUT"),
+                           timeout=20).close()
     changed = said(s)
     assert changed["checks"] == ["ttl 15s", "ttl 20s"] and changed["meta"]["k"] == "v"
     assert {**changed, "checks": ["ttl 15s"], "meta": {"k": "v"}} == everything, "another check, by Consul's API"

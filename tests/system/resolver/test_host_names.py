@@ -1,4 +1,5 @@
-"""Instances that are registered by the name of their host: the server finds out what the name stands for, and serves that."""
+"""Instances that are registered by the name of their host: the server finds out what the name stands for, and serves
+that."""
 
 import json
 import os
@@ -18,8 +19,8 @@ from waiting import wait_until
 
 
 class Zone:
-    """Answers from `names`, {"db.example": ["10.1.0.1", "2001:db8::1"], "alias.example": "db.example"}; what is not there does not
-    exist."""
+    """Answers from `names`, {"db.example": ["10.1.0.1", "2001:db8::1"], "alias.example": "db.example"}; what is not
+    there does not exist."""
 
     def __init__(self, **names):
         self.names = {f"{name}.example": addresses for name, addresses in names.items()}
@@ -57,7 +58,8 @@ def test_however_it_is_registered(server):
                    files={"job.json": json.dumps({"services": {"job": ["job.example:7"]}})})
         assert s.call("REGISTER", "db", "db.example", 5432)[0] == "db-example-5432"
         s.cli("register", "api", "api.example", 80)
-        assert ask(s, "PUT", "/v1/agent/service/register", '{"Name": "web", "Address": "web.example", "Port": 80}')[0] == 200
+        assert ask(s, "PUT", "/v1/agent/service/register",
+                   '{"Name": "web", "Address": "web.example", "Port": 80}')[0] == 200
         becomes(s, "db", "10.1.0.1", "10.1.0.2")
         becomes(s, "db", "2001:db8::1", kind="AAAA")
         becomes(s, "api", "10.1.0.3")
@@ -65,9 +67,11 @@ def test_however_it_is_registered(server):
         becomes(s, "job", "10.1.0.5")
         answer = s.query(s.name("db"), "SRV")
         assert [str(r) for r in answer.answer[0]] == ["0 1 5432 db-example-5432.db.service.local."]
-        assert sorted(str(r) for records in answer.additional for r in records) == ["10.1.0.1", "10.1.0.2", "2001:db8::1"]
+        assert sorted(str(r) for records in answer.additional
+                      for r in records) == ["10.1.0.1", "10.1.0.2", "2001:db8::1"]
         assert s.call("PICK", "db") == ["10.1.0.1", 5432, "db-example-5432"]
-        assert (listed(s, "db")["address"], listed(s, "db")["resolved"]) == ("db.example", ["10.1.0.1", "10.1.0.2", "2001:db8::1"])
+        assert (listed(s, "db")["address"],
+                listed(s, "db")["resolved"]) == ("db.example", ["10.1.0.1", "10.1.0.2", "2001:db8::1"])
         assert "10.1.0.1\tdb-example-5432.db.service.local" in s.cli("export", "--format", "hosts").stdout
         assert '"address": "db.example"' in s.cli("export", "--format", "services").stdout
         (node,) = json.loads(ask(s, "GET", "/v1/catalog/service/web")[2])
@@ -135,7 +139,8 @@ def test_upstreams_by_name(server):
 def test_answers_of_enemies(server):
     """Too many addresses, those of nobody, loops, and no DNS at all: what is of use is taken, and the server lives."""
     def many(query):
-        return Zone(x=[f"10.{i // 250}.{i % 250}.1" for i in range(3000)] + [f"2001:db8::{i:x}" for i in range(1, 2000)])(query)
+        return Zone(x=[f"10.{i // 250}.{i % 250}.1" for i in range(3000)]
+                    + [f"2001:db8::{i:x}" for i in range(1, 2000)])(query)
 
     def loop(query):
         answer = dns.message.make_response(query)
@@ -149,12 +154,14 @@ def test_answers_of_enemies(server):
             return struct.pack("!H", query.id) + b"\x83\x80" + query.to_wire()[4:]
         return answer
 
-    for behave, expected in ((truncated, [f"10.0.{i}.1" for i in range(8)]), (loop, []), (Zone(x=["0.0.0.0", "::", "224.0.0.1"]), []),
+    for behave, expected in ((truncated, [f"10.0.{i}.1" for i in range(8)]), (loop, []),
+                             (Zone(x=["0.0.0.0", "::", "224.0.0.1"]), []),
                              (lambda q: q.to_wire()[:2] + b"\x81\x80" + b"\xff" * 500, [])):
         with Upstream(behave) as u:
             s = server(options={"forward.upstreams": u.address, "dns.max_answers": 100})
             s.call("REGISTER", "web", "x.example", 80)
-            wait_until(lambda: listed(s, "web")["resolved"] or listed(s, "web")["unresolved"], what="the lookup is over")
+            wait_until(lambda: listed(s, "web")["resolved"] or listed(s, "web")["unresolved"],
+                       what="the lookup is over")
             becomes(s, "web", *expected)
             s.stop()
 

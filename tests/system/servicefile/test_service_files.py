@@ -1,4 +1,5 @@
-"""Service files: what is in the folder is served, a moment after it changes; what is wrong changes nothing and is said."""
+"""Service files: what is in the folder is served, a moment after it changes; what is wrong changes nothing and is
+said."""
 
 import json
 import shutil
@@ -86,7 +87,8 @@ def test_a_change_holds_a_moment_later(site, write):
 
 
 def test_changes_are_watched(site):
-    """Where the server cannot watch, it looks every five seconds: then each change but the first would wait for so long."""
+    """Where the server cannot watch, it looks every five seconds: then each change but the first would wait for so
+    long."""
     s = site({"web.json": text(web=[A])})
     waited_s = []
     for i in range(8):
@@ -114,7 +116,8 @@ def test_a_broken_file_keeps_what_it_said(site):
 def test_a_file_that_is_wrong_at_the_start_is_said_and_others_are_served(site):
     s = site({"web.json": text(web=[A]), "bad.json": '{"services": [{"nmae": "x"}]}'})
     assert addresses(s, "web") == ["10.0.0.5"]
-    s.wait_log('bad.json:1: services[0].nmae: unknown key of a service; did you mean \\"name\\"?" now="nothing of the file holds"')
+    s.wait_log('bad.json:1: services[0].nmae: unknown key of a service; did you mean \\"name\\"?" now="nothing of the '
+               'file holds"')
 
 
 def test_minus_t_refuses_what_a_start_only_tells(site):
@@ -126,7 +129,8 @@ def test_minus_t_refuses_what_a_start_only_tells(site):
     done = subprocess.run(command, capture_output=True, text=True, timeout=PATIENCE_S)
     assert done.returncode == 1
     assert "b.json:2: services[0]: \"address\" is missing" in done.stderr
-    assert subprocess.run([*command, "-o", "registry.services_dir="], capture_output=True, timeout=PATIENCE_S).returncode == 0
+    assert subprocess.run([*command, "-o", "registry.services_dir="], capture_output=True,
+                          timeout=PATIENCE_S).returncode == 0
     assert "z.json:1: instance \"10-0-0-5-8080\" of service \"web\" is in web.json:1 already" in done.stderr
 
 

@@ -1,5 +1,5 @@
-"""A disk that fails, fills up, is slow or read-only: writes are refused, everything else goes on, and when it heals so do
-the writes. And files that are not ours."""
+"""A disk that fails, fills up, is slow or read-only: writes are refused, everything else goes on, and when it heals so
+do the writes. And files that are not ours."""
 
 import contextlib
 import errno
@@ -63,13 +63,15 @@ def is_refused(reply):
 
 def again(server, *words):
     """Until it is taken."""
-    return wait_until(lambda: not isinstance(reply := call(server, *words), Error) and [reply], what=f"{words} is taken")[0]
+    return wait_until(lambda: not isinstance(reply := call(server, *words), Error) and [reply],
+                      what=f"{words} is taken")[0]
 
 
 # ── faults that come and go ──
 
-@pytest.mark.parametrize("op, error", [("write", errno.EIO), ("write", errno.ENOSPC), ("write", errno.EROFS), ("write", SHORT),
-                                       ("sync", errno.EIO), ("sync", errno.ENOSPC)],
+@pytest.mark.parametrize("op, error",
+                         [("write", errno.EIO), ("write", errno.ENOSPC), ("write", errno.EROFS), ("write", SHORT),
+                          ("sync", errno.EIO), ("sync", errno.ENOSPC)],
                          ids=lambda v: v if isinstance(v, str) else errno.errorcode.get(v, "short"))
 def test_writes_are_refused_and_everything_else_goes_on(faulty, op, error):
     s, disk = faulty
@@ -160,7 +162,8 @@ def test_a_disk_that_hangs_keeps_nobody_in_the_answers(faulty):
         disk.slow("sync", 60)
         target.status = 500
         replies = []
-        writer = threading.Thread(target=lambda: replies.append(call(s, "REGISTER", "web", "10.0.0.4", 80, "ID", "new")))
+        writer = threading.Thread(target=lambda: replies.append(call(s, "REGISTER", "web", "10.0.0.4", 80, "ID",
+                                                                     "new")))
         writer.start()
         wait_until(lambda: s.ask(NAME, "A") == ["10.0.0.1"], what="the dead to leave the answers")
         assert not replies and (state(s, "web", "ends"), state(s, "web", "fails")) == ("lost", "critical")
@@ -220,8 +223,8 @@ class Worst:
 
 
 def test_a_failed_sync_takes_no_later_write_with_it():
-    """A sync that fails loses what was written before it, for good: also what was never acknowledged, such as the mark of
-    being alive. Nothing that comes later may depend on it."""
+    """A sync that fails loses what was written before it, for good: also what was never acknowledged, such as the mark
+    of being alive. Nothing that comes later may depend on it."""
     server, disk = faulty_server(seed=1, keeps_synced=True)
     with running(server) as s:
         s.call("REGISTER", "web", "10.0.0.1", 80, "ID", "a", "TTL", "10m")

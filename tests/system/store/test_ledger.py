@@ -1,4 +1,5 @@
-"""The instruments of the tests of the store: would they notice? The book of what was acknowledged, and the disk that fails."""
+"""The instruments of the tests of the store: would they notice? The book of what was acknowledged, and the disk that
+fails."""
 
 import errno
 import os

@@ -74,7 +74,8 @@ def test_passing_before_is_served_by_the_first_answer(checked, kill):
 
 
 def test_a_check_that_fails_after_a_restart_takes_it_out(checked):
-    """What was believed is believed no longer than anybody would be: `fall` failures, as if it had been checked all along."""
+    """What was believed is believed no longer than anybody would be: `fall` failures, as if it had been checked all
+    along."""
     s, target = checked
     s.call("REGISTER", "web", "10.0.0.3", 80, "ID", "c", "CHECK",
            f"http://127.0.0.1:{target.port}/ interval=100ms timeout=5s fall=2")
@@ -132,8 +133,8 @@ def test_what_a_check_decided_last_is_what_counts(store_server):
 @pytest.mark.parametrize("kill", [False, True])
 def test_what_stays_as_it_was(store_server, kill):
     s = store_server
-    words = ["WEIGHT", 7, "PRIORITY", 3, "TAG", "blue", "TAG", "v 2", "META", "k", "a=b \u00fc\n\"x\"", "META", "empty", "",
-             "PORT", "metrics", "9100", "PORT", "log", "514/udp", "TTL", "10m"]
+    words = ["WEIGHT", 7, "PRIORITY", 3, "TAG", "blue", "TAG", "v 2", "META", "k", "a=b \u00fc\n\"x\"", "META", "empty",
+             "", "PORT", "metrics", "9100", "PORT", "log", "514/udp", "TTL", "10m"]
     s.call("REGISTER", "Web_1", "10.0.0.1,2001:db8::1", 80, "ID", "full", *words)
     for n in (5, 3, 9):
         s.call("REGISTER", "web", f"10.0.0.{n}", 80, "ID", f"i{n}")

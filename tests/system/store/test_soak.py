@@ -12,7 +12,8 @@ pytestmark = pytest.mark.about_others
 
 
 def soak(build, results, *words):
-    return subprocess.run([sys.executable, "-B", source_path("tests/soak/run"), "--build", build, "--results", results, *words],
+    return subprocess.run([sys.executable, "-B", source_path("tests/soak/run"), "--build", build, "--results", results,
+                           *words],
                           capture_output=True, text=True, timeout=280, check=False)
 
 

@@ -1,5 +1,5 @@
-"""What the server may do: port 53 without root, root given up, system calls filtered. That everything works under the filter, all
-other tests show: tests/lib/python/rollcall_server.py has it on, and strict."""
+"""What the server may do: port 53 without root, root given up, system calls filtered. That everything works under the
+filter, all other tests show: tests/lib/python/rollcall_server.py has it on, and strict."""
 
 import os
 import random
@@ -43,7 +43,8 @@ def assert_serves(s):
 @needs_root
 def test_root_becomes_the_user_of_the_packages(server, tmp_path):
     """In a view of its own on /etc, where that user exists."""
-    for name, line in (("passwd", f"rollcall:x:{PACKAGED}:{PACKAGED}::/:/usr/sbin/nologin"), ("group", f"rollcall:x:{PACKAGED}:")):
+    for name, line in (("passwd", f"rollcall:x:{PACKAGED}:{PACKAGED}::/:/usr/sbin/nologin"),
+                       ("group", f"rollcall:x:{PACKAGED}:")):
         with open(f"/etc/{name}", encoding="utf-8") as f:
             others = [other for other in f.read().splitlines() if not other.startswith("rollcall:")]
         (tmp_path / name).write_text("\n".join([*others, line, ""]), encoding="utf-8")
