@@ -1,6 +1,7 @@
 # tests: scripts that look at the whole tree
 tree_tests = \
 	tests/documents \
+	tests/generated_man \
 	tests/headers \
 	tests/layers \
 	tests/layers_can_fail

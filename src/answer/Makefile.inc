@@ -26,6 +26,7 @@ libanswer_a_SOURCES = \
 	src/answer/db/wrr.c \
 	src/answer/db/wrr.h \
 	src/answer/failover.c \
+	src/answer/metrics.c \
 	src/answer/node.c \
 	src/answer/response.h \
 	src/answer/response_regions.c \

@@ -20,6 +20,8 @@ libbase_a_SOURCES = \
 	src/base/log.h \
 	src/base/map.c \
 	src/base/map.h \
+	src/base/metrics.c \
+	src/base/metrics.h \
 	src/base/must.h \
 	src/base/nearest.c \
 	src/base/nearest.h \

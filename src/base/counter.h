@@ -3,6 +3,7 @@
 #define BASE_COUNTER_H
 
 #include <stdatomic.h>
+#include <stddef.h>
 #include <stdint.h>
 
 static inline void counter_add(_Atomic uint64_t *c, uint64_t n)
@@ -14,6 +15,13 @@ static inline void counter_add(_Atomic uint64_t *c, uint64_t n)
 static inline uint64_t counter_get(const _Atomic uint64_t *c)
 {
     return atomic_load_explicit(c, memory_order_relaxed);
+}
+
+/* Adds `part` to `total`. Both are structs of `size` bytes that consist only of counters. */
+static inline void counters_accumulate(void *total, const void *part, size_t size)
+{
+    for (size_t i = 0; i < size / sizeof(uint64_t); i++)
+        counter_add((_Atomic uint64_t *)total + i, counter_get((const _Atomic uint64_t *)part + i));
 }
 
 #endif

@@ -24,7 +24,7 @@ libcluster_a_SOURCES = \
 
 noinst_LIBRARIES += libcluster_io.a
 libcluster_io_a_SOURCES = \
-	src/cluster/io/info.c \
+	src/cluster/io/metrics.c \
 	src/cluster/io/module.c \
 	src/cluster/io/module.h \
 	src/cluster/io/peers.c \

@@ -3,7 +3,6 @@ libdaemon_a_SOURCES = \
 	src/daemon/args.c \
 	src/daemon/args.h \
 	src/daemon/confine.c \
-	src/daemon/info.c \
 	src/daemon/inputs.c \
 	src/daemon/inputs.h \
 	src/daemon/join.c \
@@ -28,13 +27,13 @@ rollcalld_SOURCES = src/daemon/main.c
 rollcalld_LDADD = libdaemon.a $(IO_LIBS) libdaemon.a $(IO_LIBS)
 
 # `make documents` regenerates the sample configuration and the generated parts of the man pages in the source tree.
-EXTRA_PROGRAMS += src/daemon/docgen
+check_PROGRAMS += src/daemon/docgen
 src_daemon_docgen_SOURCES = src/daemon/docgen.c
-src_daemon_docgen_LDADD = $(PURE_LIBS)
-CLEANFILES += src/daemon/docgen$(EXEEXT)
+src_daemon_docgen_LDADD = $(rollcalld_LDADD)
 
 documents: src/daemon/docgen$(EXEEXT)
 	src/daemon/docgen$(EXEEXT) sample >sample.tmp && mv sample.tmp $(srcdir)/contrib/rollcalld.conf
 	src/daemon/docgen$(EXEEXT) man $(srcdir)/man/rollcalld.conf.5 >man.tmp && mv man.tmp $(srcdir)/man/rollcalld.conf.5
 	src/daemon/docgen$(EXEEXT) man $(srcdir)/man/rollcall-http.7 >man.tmp && mv man.tmp $(srcdir)/man/rollcall-http.7
+	src/daemon/docgen$(EXEEXT) man $(srcdir)/man/rollcall-protocol.7 >man.tmp && mv man.tmp $(srcdir)/man/rollcall-protocol.7
 .PHONY: documents

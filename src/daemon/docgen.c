@@ -8,15 +8,35 @@
 #include <string.h>
 
 #include "config/config.h"
-#include "http/api/metrics.h"
+#include "daemon/server.h"
+#include "etcdsync/io/metrics.h"
 #include "http/manual.h"
+#include "store/metrics.h"
+
+/* In the order of the INFO sections. */
+static const struct metric_table *const metric_tables[] = {
+    &process_metrics, &protocol_metrics,     &domain_metrics,  &answer_metrics,      &nameserver_metrics,
+    &publish_metrics, &region_metrics,       &forward_metrics, &health_metrics,      &resolver_metrics,
+    &store_metrics,   &store_status_metrics, &cluster_metrics, &servicefile_metrics, &import_metrics,
+    &export_metrics,  &http_metrics,         &notify_metrics,  &registry_metrics,    NULL};
+
+static void write_info_fields(struct buf *out)
+{
+    metrics_write_info_man(metric_tables, out);
+}
+
+static void write_metrics(struct buf *out)
+{
+    metrics_write_prometheus_man(metric_tables, out);
+}
 
 static const struct part {
     const char *begin, *end;
     void (*write)(struct buf *out);
 } parts[] = {{".\\\" options begin", ".\\\" options end", config_write_man},
              {".\\\" paths begin", ".\\\" paths end", http_write_man},
-             {".\\\" metrics begin", ".\\\" metrics end", figures_write_man}};
+             {".\\\" metrics begin", ".\\\" metrics end", write_metrics},
+             {".\\\" info begin", ".\\\" info end", write_info_fields}};
 
 static int write_text(struct buf *text)
 {

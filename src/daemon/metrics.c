@@ -1,4 +1,4 @@
-/* What /metrics tells, gathered where it is counted. */
+/* Metrics of the process, and the function that collects the metrics of all features. */
 #include "config.h" /* _GNU_SOURCE */
 
 #include <stdio.h>
@@ -7,12 +7,34 @@
 #include <unistd.h>
 
 #include "base/io/clock.h"
+#include "base/log.h"
 #include "daemon/server.h"
-#include "http/api/metrics.h"
+#include "etcdsync/io/metrics.h"
+#include "store/metrics.h"
 
-_Static_assert(FIGURE_BUCKETS == TURN_LENGTHS, "a bucket for each length of turns");
+struct process_values {
+    const char *version, *node, *store, *config_file, *cpus, *dns, *registry, *http;
+    uint64_t pid, uptime_s, start_ms, workers, reloads, failed_reloads;
+    bool is_dev, is_ready;
+    struct turn_counts loop;
+    struct metric_histogram durations;
+};
 
-static uint64_t resident_bytes(void)
+static void emit_build(const void *values, struct metric_sink *sink)
+{
+    const struct process_values *v = values;
+    metric_sample(sink, 1, "version", v->version, "node", v->node, "store", v->store, NULL);
+}
+
+static void emit_cpu_time(const void *values, struct metric_sink *sink)
+{
+    struct rusage use = {.ru_utime = {0}};
+    (void)getrusage(RUSAGE_SELF, &use);
+    uint64_t seconds = (uint64_t)(use.ru_utime.tv_sec + use.ru_stime.tv_sec);
+    metric_sample(sink, seconds * 1000 + (uint64_t)(use.ru_utime.tv_usec + use.ru_stime.tv_usec) / 1000, NULL);
+}
+
+static void emit_memory(const void *values, struct metric_sink *sink)
 {
     unsigned long long pages = 0;
     FILE *f = fopen("/proc/self/statm", "re");
@@ -21,132 +43,118 @@ static uint64_t resident_bytes(void)
             pages = 0;
         fclose(f);
     }
-    return pages * (uint64_t)sysconf(_SC_PAGESIZE);
+    metric_sample(sink, pages * (uint64_t)sysconf(_SC_PAGESIZE), NULL);
 }
 
-static void process(const struct server *s, struct figures *f)
-{
-    struct rusage use = {.ru_utime = {0}};
-    (void)getrusage(RUSAGE_SELF, &use);
-    f->cpu_ms = (uint64_t)(use.ru_utime.tv_sec + use.ru_stime.tv_sec) * 1000 +
-                (uint64_t)(use.ru_utime.tv_usec + use.ru_stime.tv_usec) / 1000;
-    f->start_ms = clock_wall_us() / 1000 - (clock_mono_ms() - s->started_ms);
-    f->resident_bytes = resident_bytes();
-    f->reloads = s->reloads;
-    f->failed_reloads = s->failed_reloads;
-}
+#define AT(member) METRIC_MEMBER(struct process_values, member)
+static const struct metric rows[] = {
+    {NULL, "rollcall_build_info", "Always 1, with the labels version, node and store.", .emit = emit_build},
+    {NULL, "rollcall_ready", "1 if the served data is known to be current, otherwise 0.", AT(is_ready)},
+    {"rollcall_version", NULL, "Version of the server.", AT(version)},
+    {"process_id", NULL, "Process ID.", AT(pid)},
+    {"uptime_in_seconds", NULL, "Time since the process started.", AT(uptime_s)},
+    {"workers", NULL, "Number of DNS worker threads.", AT(workers)},
+    {"worker_cpus", NULL, "CPUs to which the workers are pinned, or empty.", AT(cpus)},
+    {"config_file", NULL, "Path of the configuration file, or empty.", AT(config_file)},
+    {"dev", NULL, "1 in development mode, otherwise 0.", AT(is_dev)},
+    {"reloads", "rollcall_reloads_total", "Successful configuration reloads.", AT(reloads)},
+    {"failed_reloads", "rollcall_reloads_failed_total", "Failed configuration reloads.", AT(failed_reloads)},
+    {"turns", NULL, "Event loop iterations of the control thread.", AT(loop.turns)},
+    {"turn_max_ms", NULL, "Longest iteration since the process started.", AT(loop.longest_ms)},
+    {"turn_recent_max_ms", NULL, "Longest iteration in the current and the previous minute.", AT(loop.recent_ms)},
+    {NULL, "rollcall_turn_seconds", "Duration of the control thread's event loop iterations.", AT(durations)},
+    {"dns_listen", NULL, "Listening addresses for DNS.", AT(dns)},
+    {"registry_listen", NULL, "Listening addresses for the rollcall protocol.", AT(registry)},
+    {"http_listen", NULL, "Listening addresses for HTTP.", AT(http)},
+    {NULL, "process_start_time_seconds", "Start time of the process since the Unix epoch.", AT(start_ms)},
+    {NULL, "process_cpu_seconds_total", "User and system CPU time.", .emit = emit_cpu_time},
+    {NULL, "process_resident_memory_bytes", "Resident memory size.", .emit = emit_memory},
+};
+const struct metric_table process_metrics = METRIC_TABLE(INFO_SERVER, rows);
 
-static void dns(const struct server *s, struct figures *f)
+static void emit_domains(const void *config, struct metric_sink *sink)
 {
-    for (unsigned w = 0; w < s->n_workers; w++) {
-        const struct answer_counters *a = answer_reader_counters(answers_reader(s->answers, w));
-        for (size_t i = 0; i < 2 * ANSWER_TYPES; i++) {
-            f->queries[i / ANSWER_TYPES][i % ANSWER_TYPES] +=
-                counter_get(&a->by_type[i / ANSWER_TYPES][i % ANSWER_TYPES]);
-        }
-        f->nodata += counter_get(&a->nodata);
-        f->rcodes[RCODE_NOERROR] += counter_get(&a->noerror) + counter_get(&a->nodata);
-        f->rcodes[RCODE_NXDOMAIN] += counter_get(&a->nxdomain);
-        f->rcodes[RCODE_REFUSED] += counter_get(&a->refused);
-        f->rcodes[RCODE_FORMERR] += counter_get(&a->formerr);
-        f->rcodes[RCODE_SERVFAIL] += counter_get(&a->servfail);
-        f->rcodes[RCODE_NOTIMP] += counter_get(&a->notimp);
-        f->rcodes[RCODE_BADVERS] += counter_get(&a->badvers);
-        f->rcodes[RCODE_BADCOOKIE] += counter_get(&a->badcookie);
-        f->truncated += counter_get(&a->truncated);
-        f->cold += counter_get(&a->cold);
-        f->limited += counter_get(&a->limited);
-    }
-    for (unsigned w = 0; s->workers != NULL && w < s->n_workers && s->workers[w] != NULL; w++) {
-        const struct io_counters *io = worker_counters(s->workers[w]);
-        f->udp_received += counter_get(&io->udp_received);
-        f->udp_dropped += counter_get(&io->udp_dropped) + counter_get(&io->udp_parked_dropped);
-        f->udp_refused += counter_get(&io->udp_refused);
-        f->tcp_open += counter_get(&io->tcp_open);
-        f->tcp_accepted += counter_get(&io->tcp_accepted);
-    }
-    uint64_t behind_since_ms = publish_behind_since_ms(s->publisher);
-    f->behind_ms = behind_since_ms != 0 ? clock_mono_ms() - behind_since_ms : 0;
-    f->retired_bytes = answers_retired(s->answers);
-    publish_counts(s->publisher, &f->names);
-}
-
-static void clients(const struct server *s, struct figures *f)
-{
-    struct control_counts c;
-    struct httpd_counts h;
-    control_counts(s->control, &c);
-    f->clients = c.open;
-    f->watchers = c.watching;
-    f->requests = c.requests;
-    f->refused_clients = c.refused;
-    httpd_counts(s->httpd, &h);
-    f->http_clients = h.open;
-    f->http_watchers = h.waiting;
-    f->http_requests = h.requests;
-    memcpy(f->http_replies, h.by_class, sizeof(f->http_replies));
-}
-
-static void store(const struct server *s, struct figures *f)
-{
-    struct store_status now = {.writes = 0};
-    f->store = s->store_vtable->name;
-    if (s->store_vtable->status != NULL)
-        s->store_vtable->status(s->store, &now);
-    f->store_writes = now.writes;
-    f->store_commits = now.commits;
-    f->store_waiting = now.waiting;
-    f->store_is_failing = now.failing[0] != '\0';
-}
-
-/* A server that is alone has none of these. */
-static void cluster(const struct server *s, struct figures *f)
-{
-    struct cluster_status now;
-    struct cluster_node node;
-    f->cluster_age_ms = f->cluster_lag = f->cluster_nodes = FIGURE_NONE;
-    if (s->node == NULL)
-        return;
-    const struct cluster *c = node_cluster(s->node);
-    cluster_status(c, &now);
-    f->cluster_age_ms = now.age_ms;
-    f->cluster_lag = now.lag > 0 ? (uint64_t)now.lag : 0;
-    f->cluster_nodes = 0;
-    for (size_t i = 0; cluster_node_at(c, i, &node); i++)
-        f->cluster_nodes += node.is_live;
-}
-
-/* A server without regions has none of these. */
-static void regions(const struct server *s, struct figures *f)
-{
-    const char *name;
-    f->spilling[0] = FIGURE_NONE;
-    for (size_t i = 0; (name = publish_region_name(s->publisher, i)) != NULL; i++) {
-        strcpy(f->regions[i], name);
-        f->spilling[i] = publish_spilling(s->publisher, i);
+    const struct config *c = config;
+    for (size_t i = 0; i < c->dns.n_domains; i++) {
+        char name[DNS_NAME_TEXT_MAX];
+        dns_name_text(c->dns.domains[i].wire, name);
+        metric_field(sink, LOG_NUM(i), "%.*s", (int)strlen(name) - 1, name); /* without the trailing dot */
     }
 }
 
-void server_figures(void *arg, struct figures *f)
+static const struct metric domain_rows[] = {
+    {"domain_<n>", NULL, "One line per configured domain.", .emit = emit_domains},
+};
+const struct metric_table domain_metrics = METRIC_TABLE(INFO_DNS, domain_rows);
+
+/* A cluster node answers INFO while it is joining, before its workers exist. */
+static unsigned started_workers(const struct server *s)
 {
-    const struct server *s = arg;
-    struct turn_counts turns;
-    process(s, f);
-    dns(s, f);
-    server_forward_figures(s, f);
-    clients(s, f);
-    store(s, f);
-    turn_counts(s->turn, &turns);
-    f->turn_bounds_ms = turn_lengths_ms;
-    memcpy(f->turns, turns.by_length, sizeof(f->turns));
-    f->turns_ms = turns.sum_ms;
-    registry_counts(s->registry, &f->registry);
-    health_counts(s->health, &f->health);
-    hosts_counts(s->hosts, &f->hosts);
-    notify_sums(s->notifying.notify, &f->notify);
-    f->is_ready = server_is_unready(arg) == NULL;
-    cluster(s, f);
-    regions(s, f);
+    unsigned n = 0;
+    while (s->workers != NULL && n < s->n_workers && s->workers[n] != NULL)
+        n++;
+    return n;
+}
+
+static void process_collect(struct server *s, struct metric_sink *sink)
+{
+    struct buf cpus = {0}, dns = {0}, registry = {0}, http = {0};
+    for (unsigned i = 0, n = started_workers(s); i < n; i++)
+        if (worker_cpu(s->workers[i]) != WORKER_ANYWHERE)
+            buf_printf(&cpus, "%s%d", i > 0 ? "," : "", worker_cpu(s->workers[i]));
+    sockets_text(s->sockets.dns, s->sockets.n_dns, &dns);
+    sockets_text(s->sockets.registry.at, s->sockets.registry.n, &registry);
+    sockets_text(s->sockets.http.at, s->sockets.http.n, &http);
+    uint64_t uptime_ms = clock_mono_ms() - s->started_ms;
+    struct process_values v = {
+        .version = PACKAGE_VERSION,
+        .node = s->node != NULL ? node_name(s->node) : s->id,
+        .store = s->store_vtable->name,
+        .config_file = s->source.path,
+        .cpus = buf_cstr(&cpus),
+        .dns = buf_cstr(&dns),
+        .registry = buf_cstr(&registry),
+        .http = buf_cstr(&http),
+        .pid = (uint64_t)getpid(),
+        .uptime_s = uptime_ms / 1000,
+        .start_ms = clock_wall_us() / 1000 - uptime_ms,
+        .workers = s->n_workers,
+        .reloads = s->reloads,
+        .failed_reloads = s->failed_reloads,
+        .is_dev = s->source.is_dev,
+        .is_ready = server_is_unready(s) == NULL,
+    };
+    turn_counts(s->turn, &v.loop);
+    v.durations = (struct metric_histogram){turn_lengths_ms, v.loop.by_length, TURN_LENGTHS, v.loop.sum_ms};
+    metrics_emit(sink, &process_metrics, &v);
+    buf_fini(&cpus);
+    buf_fini(&dns);
+    buf_fini(&registry);
+    buf_fini(&http);
+}
+
+void server_collect(void *arg, struct metric_sink *sink)
+{
+    struct server *s = arg;
+    process_collect(s, sink);
+    metrics_emit(sink, &domain_metrics, s->inputs->config);
+    answers_collect(s->answers, s->n_workers, sink);
+    workers_collect(s->workers, started_workers(s), sink);
+    publish_collect(s->publisher, clock_mono_ms(), sink);
+    metrics_emit(sink, &registry_metrics, s->registry);
+    health_collect(s->health, s->kept_probes, sink);
+    hosts_collect(s->hosts, sink);
+    store_collect(s->store_vtable, s->store, s->registry_id, sink);
+
+    server_forward_collect(s, sink);
+    notify_collect(s->notifying.notify, s->notifying.is_leader, sink);
+    control_collect(s->control, sink);
+    if (s->node != NULL)
+        node_collect(s->node, sink);
+    else
+        services_collect(s->services, s->inputs->config->registry.services_dir, sink);
+    etcdsync_collect(s->imports, s->exports, sink);
+    httpd_collect(s->httpd, sink);
 }
 
 const char *server_is_unready(void *arg)

@@ -195,7 +195,6 @@ static int make_core(struct server *s)
 static int make_control(struct server *s)
 {
     const struct config *c = s->inputs->config;
-    struct command_info info[CONTROL_INFO_MAX];
     struct control_options o = {
         .loop = s->loop,
         .core = s->core,
@@ -207,8 +206,8 @@ static int make_control(struct server *s)
         .notifiers = &s->notifier_hooks,
         .notices = s->notifying.notices,
         .notify = s->notifying.notify,
-        .info = info,
-        .n_info = server_info(s, info),
+        .collect = server_collect,
+        .collect_arg = s,
         .limits = {.clients = c->registry.clients,
                    .line_max = c->registry.line_max,
                    .output_max = c->registry.output_max},

@@ -179,8 +179,7 @@ void server_leases_take(struct server *s, int fd);
 /* daemon/upgrade/hosts.c. Likewise what the names of hosts stand for. `fd` may be -1. */
 FILE *server_hosts_write(const struct server *s);
 void server_hosts_take(struct server *s, int fd);
-void server_store_free(struct server *s);           /* what is left of all this; the store is closed before */
-void server_store_info(void *arg, struct buf *out); /* `arg`: a struct server */
+void server_store_free(struct server *s); /* what is left of all this; the store is closed before */
 
 /* http/io/module.c: the files of [http] that only root may read, before it is given up; then, once all is restored, the
  * interface. */
@@ -190,17 +189,14 @@ void server_http_forget(struct server *s);     /* the files, if the start came n
 void server_http_look(const struct server *s); /* warns if the certificate's file is another one now */
 void server_http_limits(const struct config *c, struct httpd_limits *out);
 
-/* info.c: the sections of INFO that are about the server. Returns how many. */
-size_t server_info(struct server *s, struct command_info out[CONTROL_INFO_MAX]);
-
 /* forward/io/metrics.c */
-void server_forward_info(void *arg, struct buf *out); /* `arg`: a struct server */
-void server_forward_figures(const struct server *s, struct figures *f);
+void server_forward_collect(const struct server *s, struct metric_sink *sink);
 /* Tells the log when none of the upstreams is of any help, until the loop ends. */
 void server_watch_upstreams(struct server *s);
 
-/* metrics.c: hooks of struct http_app; `arg` is the server. */
-void server_figures(void *arg, struct figures *out);
+/* metrics.c: `arg` is the server. */
+extern const struct metric_table process_metrics, domain_metrics;
+void server_collect(void *arg, struct metric_sink *sink);
 const char *server_is_unready(void *arg);
 
 #endif

@@ -7,7 +7,6 @@
 #include "daemon/server.h"
 
 #include <errno.h>
-#include <inttypes.h>
 #include <limits.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -281,22 +280,4 @@ void server_store_discard(char **path)
         folder_remove(*path);
     free(*path);
     *path = NULL;
-}
-
-void server_store_info(void *arg, struct buf *out)
-{
-    const struct server *s = arg;
-    struct store_status now = {.registry = s->registry_id};
-    if (s->store_vtable->status != NULL)
-        s->store_vtable->status(s->store, &now);
-    command_info_line(out, "store", "%s", s->store_vtable->name);
-    command_info_line(out, "durable", "%d", s->store_vtable->is_durable);
-    command_info_line(out, "registry_id", "%016" PRIx64, now.registry);
-    if (s->store_vtable->status == NULL)
-        return;
-    command_info_line(out, "store_path", "%s", now.path != NULL ? now.path : "");
-    command_info_line(out, "store_writes", "%" PRIu64, now.writes);
-    command_info_line(out, "store_commits", "%" PRIu64, now.commits);
-    command_info_line(out, "store_waiting", "%" PRIu64, now.waiting);
-    command_info_line(out, "store_failing", "%s", now.failing);
 }

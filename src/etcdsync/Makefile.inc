@@ -18,4 +18,6 @@ libetcdsync_io_a_SOURCES = \
 	src/etcdsync/io/imports.c \
 	src/etcdsync/io/imports.h \
 	src/etcdsync/io/imports_cluster.c \
-	src/etcdsync/io/imports_private.h
+	src/etcdsync/io/imports_private.h \
+	src/etcdsync/io/metrics.c \
+	src/etcdsync/io/metrics.h

@@ -6,6 +6,7 @@ libforward_a_SOURCES = \
 	src/forward/forward.c \
 	src/forward/forward.h \
 	src/forward/loop.c \
+	src/forward/metrics.c \
 	src/forward/private.h \
 	src/forward/rename.c \
 	src/forward/rename.h \

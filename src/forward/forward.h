@@ -16,6 +16,7 @@
 #include <stdint.h>
 
 #include "base/err.h"
+#include "base/metrics.h"
 #include "dns/cookie.h"
 #include "dns/upstream.h"
 
@@ -49,31 +50,10 @@ struct forward_hooks {
     uint64_t (*draw)(void *arg);
 };
 
-/*    name         meaning */
-#define FORWARD_COUNTER_TABLE(X)                                                                                       \
-    X(questions, "questions that others answer: outside the domains, or for other clusters")                           \
-    X(kept, "of them, those that never leave this host: localhost, private reverse zones")                             \
-    X(cached, "of them, those answered from the cache")                                                                \
-    X(stale, "of them, those answered by what was out of date, because no upstream answered")                          \
-    X(merged, "of them, those that joined the same question on its way")                                               \
-    X(refused, "of them, those of domains that have no upstream")                                                      \
-    X(crowded, "of them, those that were failed at once because too many were on their way")                           \
-    X(remembered, "of them, those that were failed at once because the same question had just failed")                 \
-    X(answered, "questions answered by an upstream")                                                                   \
-    X(prefetched, "answers that were asked for again before their time was over, because they are popular")            \
-    X(failed, "questions that no upstream answered in time")                                                           \
-    X(sent, "queries sent to upstreams")                                                                               \
-    X(unanswered, "queries that were not answered when it was time to ask again")                                      \
-    X(unreachable, "queries that could not be delivered")                                                              \
-    X(strays, "packets from upstreams' addresses that answer nothing: late ones, or forged")                           \
-    X(suspected, "sockets given up because of many such packets; their questions went on over TCP")                    \
-    X(failovers, "questions for names of ours that nobody here could serve, which other clusters were asked for")      \
-    X(rescued, "of them, those that another cluster had somebody for")
-
+/* The table in metrics.c documents the members. */
 struct forward_counters {
-#define FORWARD_COUNTER_FIELD(name, meaning) _Atomic uint64_t name;
-    FORWARD_COUNTER_TABLE(FORWARD_COUNTER_FIELD)
-#undef FORWARD_COUNTER_FIELD
+    _Atomic uint64_t questions, kept, cached, stale, merged, refused, crowded, remembered, answered, prefetched, failed;
+    _Atomic uint64_t sent, unanswered, unreachable, strays, suspected, failovers, rescued;
 };
 
 /* What is known of a server from the traffic with it. */
@@ -125,5 +105,18 @@ bool forward_is_idle(const struct forward *f); /* nobody waits */
 /* Any thread. */
 const struct forward_counters *forward_counters(const struct forward *f);
 struct forward_health forward_health(const struct forward *f, size_t server);
+
+/* The state of forwarding, combined over all workers. */
+struct forward_values {
+    struct forward_counters sum;
+    const char *files; /* comma-separated */
+    struct upstream_values {
+        const char *address, *state;
+        struct forward_health health;
+    } upstreams[FORWARD_SERVERS_MAX];
+    size_t n_upstreams;
+    bool is_failing;
+};
+extern const struct metric_table forward_metrics; /* describes a struct forward_values */
 
 #endif

@@ -1,5 +1,6 @@
 noinst_LIBRARIES += libhealth.a
 libhealth_a_SOURCES = \
+	src/health/metrics.c \
 	src/health/scheduler.c \
 	src/health/scheduler.h
 

@@ -15,6 +15,7 @@
 #include <stddef.h>
 #include <stdint.h>
 
+#include "base/metrics.h"
 #include "base/rng.h"
 #include "registry/registry.h"
 
@@ -71,5 +72,9 @@ struct health_counts {
     uint64_t late_max_ms;                 /* longest wait between due and started */
 };
 void health_counts(const struct health *h, struct health_counts *out);
+
+extern const struct metric_table health_metrics;
+/* `max_connections` is the prober's limit on persistent connections. */
+void health_collect(const struct health *h, size_t max_connections, struct metric_sink *sink);
 
 #endif

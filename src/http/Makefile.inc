@@ -4,8 +4,6 @@ libhttp_a_SOURCES = \
 	src/http/api/discovery.c \
 	src/http/api/events.c \
 	src/http/api/history.c \
-	src/http/api/metrics.c \
-	src/http/api/metrics.h \
 	src/http/api/openapi.c \
 	src/http/api/query.c \
 	src/http/api/routes.c \
@@ -49,6 +47,7 @@ libhttp_a_SOURCES = \
 
 noinst_LIBRARIES += libhttp_io.a
 libhttp_io_a_SOURCES = \
+	src/http/io/metrics.c \
 	src/http/io/module.c \
 	src/http/io/server.c \
 	src/http/io/server.h \

@@ -17,6 +17,7 @@
 
 #include "answer/db/db.h"
 #include "base/buf.h"
+#include "base/metrics.h"
 #include "base/rng.h"
 #include "core/core.h"
 #include "http/target.h"
@@ -117,13 +118,11 @@ struct http_stream {
 
 /* ── server, call, route ── */
 
-struct figures;
-
 /* What is known above this layer; each may be NULL. */
 struct http_app {
     void *arg;
-    void (*figures)(void *arg, struct figures *out); /* for /metrics */
-    const char *(*is_unready)(void *arg);            /* why the answers may be wrong; NULL: they are right */
+    metrics_collect_fn *collect;          /* for /metrics */
+    const char *(*is_unready)(void *arg); /* why the answers may be wrong; NULL: they are right */
 };
 
 #define HTTP_GUARDS_KEPT 64

@@ -3,6 +3,7 @@ libnameserver_a_SOURCES = \
 	src/nameserver/counters.h \
 	src/nameserver/deferred.c \
 	src/nameserver/deferred.h \
+	src/nameserver/metrics.c \
 	src/nameserver/rrl.c \
 	src/nameserver/rrl.h \
 	src/nameserver/tcp.c \

@@ -5,6 +5,7 @@
 
 #include "answer/db/db.h"
 #include "base/err.h"
+#include "base/metrics.h"
 #include "forward/io/acl.h"
 #include "nameserver/counters.h"
 #include "nameserver/tcp.h"
@@ -55,5 +56,8 @@ int worker_cpu(const struct worker *w); /* WORKER_ANYWHERE: not pinned */
 /* Any thread, until worker_free. */
 const struct io_counters *worker_counters(const struct worker *w);
 const struct forward *worker_forward(const struct worker *w);
+
+extern const struct metric_table nameserver_metrics;
+void workers_collect(struct worker *const *workers, unsigned n, struct metric_sink *sink);
 
 #endif

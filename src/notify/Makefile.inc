@@ -14,6 +14,7 @@ libnotify_a_SOURCES = \
 	src/notify/history.h \
 	src/notify/message.c \
 	src/notify/message.h \
+	src/notify/metrics.c \
 	src/notify/notify.c \
 	src/notify/notify.h \
 	src/notify/private.h \

@@ -13,6 +13,7 @@
 #ifndef NOTIFY_NOTIFY_H
 #define NOTIFY_NOTIFY_H
 
+#include "base/metrics.h"
 #include "config/config.h"
 #include "core/core.h"
 #include "notify/alert_event.h"
@@ -89,5 +90,8 @@ struct notify_sums {
     uint64_t missed;   /* for which there was no room: they are told as a number only */
 };
 void notify_sums(const struct notify *n, struct notify_sums *out);
+
+extern const struct metric_table notify_metrics;
+void notify_collect(const struct notify *n, bool is_leader, struct metric_sink *sink);
 
 #endif

@@ -28,6 +28,7 @@ libprotocol_a_SOURCES = \
 
 noinst_LIBRARIES += libprotocol_io.a
 libprotocol_io_a_SOURCES = \
+	src/protocol/io/metrics.c \
 	src/protocol/io/password.c \
 	src/protocol/io/password.h \
 	src/protocol/io/server.c \

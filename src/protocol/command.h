@@ -13,6 +13,7 @@
 #include <stddef.h>
 #include <stdint.h>
 
+#include "base/metrics.h"
 #include "core/core.h"
 #include "protocol/resp.h"
 #include "protocol/resp_write.h"
@@ -27,16 +28,6 @@ struct notice;
 struct notices;
 struct notify;
 struct watch;
-
-/* One section of INFO; `write` appends its lines by command_info_line. */
-struct command_info {
-    const char *name; /* "dns"; shown as "# Dns" */
-    void (*write)(void *arg, struct buf *out);
-    void *arg;
-};
-
-/* "name:value", for the functions of struct command_info. */
-void command_info_line(struct buf *out, const char *name, const char *fmt, ...) PRINTF_LIKE(3, 4);
 
 /* How nodes of a cluster recognise each other; see cluster/cluster.h, whose functions these are. */
 struct command_cluster {
@@ -64,9 +55,9 @@ struct command_server {
     const struct registry_options *options; /* bounds of leases, sizes of descriptions */
     const struct loop_time *time;           /* of this turn, kept current by the owner */
     const char *version;
-    const char *password;            /* NULL: AUTH is not needed */
-    const struct command_info *info; /* in the order of INFO */
-    size_t n_info;
+    const char *password;        /* NULL: AUTH is not needed */
+    metrics_collect_fn *collect; /* emits all metrics of the server, for INFO */
+    void *collect_arg;
     const struct command_cluster *cluster; /* NULL: this server is alone */
     const struct command_notifiers *notifiers;
     bool is_starting; /* it does not know yet all that is registered: COMMAND_COPY waits */

@@ -1,4 +1,4 @@
-/* The verbs that describe the server: INFO's figures, HELP's usage, and what Redis clients and tools ask on their own,
+/* The verbs that describe the server: INFO's metrics, HELP's usage, and what Redis clients and tools ask on their own,
  * answered from the same table so that redis-cli completes and hints our verbs. */
 #include <ctype.h>
 #include <fnmatch.h>
@@ -12,103 +12,49 @@
 
 /* ── INFO ── */
 
-void command_info_line(struct buf *out, const char *name, const char *fmt, ...)
-{
-    char value[ERR_TEXT_MAX];
-    va_list args;
-
-    va_start(args, fmt);
-    (void)vsnprintf(value, sizeof(value), fmt, args);
-    va_end(args);
-    buf_puts(out, name);
-    buf_putc(out, ':');
-    buf_puts(out, value);
-    buf_puts(out, "\r\n");
-}
-
-static void info_number(struct buf *out, const char *name, uint64_t n)
-{
-    command_info_line(out, name, "%llu", (unsigned long long)n);
-}
-
-static void info_registry(const struct registry *r, struct buf *out)
-{
-    struct registry_counts n;
-
-    registry_counts(r, &n);
-    info_number(out, "revision", registry_revision(r));
-    info_number(out, "services", n.services);
-    info_number(out, "instances", n.instances);
-    info_number(out, "served", n.served);
-    for (enum instance_state s = STATE_STARTING; s <= STATE_LOST; s++) {
-        char name[32];
-        (void)snprintf(name, sizeof(name), "state_%s", instance_state_name(s));
-        info_number(out, name, n.by_state[s]);
-    }
-    info_number(out, "registers_total", n.registers);
-    info_number(out, "renews_total", n.renews);
-    info_number(out, "deregisters_total", n.deregisters);
-    info_number(out, "expiries_total", n.expiries);
-    info_number(out, "state_changes_total", n.state_changes);
-    info_number(out, "store_failures_total", n.store_failures);
-    info_number(out, "holds_total", n.holds);
-    info_number(out, "guards", n.guards);
-    info_number(out, "guards_total", n.guards_begun);
-}
-
-/* "# Dns" before the lines, a blank line between sections. */
-static void info_title(struct buf *out, const char *name)
-{
-    if (out->len > 0)
-        buf_puts(out, "\r\n");
-    buf_puts(out, "# ");
-    buf_putc(out, (char)toupper((unsigned char)name[0]));
-    buf_puts(out, name + 1);
-    buf_puts(out, "\r\n");
-}
-
 #define INFO_TEXT_MAX 65536
 
-/* What there is depends on the configuration: "cluster" is there only in one. */
-static void no_section(struct command_call *call, const char *wanted)
+/* Lists only the sections that this server has, which depend on its configuration. */
+static void no_section(struct command_call *call, const struct buf *sections)
 {
-    const struct command_server *s = call->server;
     char list[256] = "";
-    for (size_t i = 0, len = 0; i < s->n_info && len < sizeof(list); i++)
-        len += (size_t)snprintf(list + len, sizeof(list) - len, "%s, ", s->info[i].name);
-    (void)command_fail(call, ERR_BADARG, "INFO has no section \"%.*s\" here; it has %sregistry", SHOWN, wanted, list);
+    for (size_t i = 0, len = 0; i < INFO_SECTIONS && len < sizeof(list); i++)
+        if (sections[i].len > 0)
+            len += (size_t)snprintf(list + len, sizeof(list) - len, "%s%s", len > 0 ? ", " : "", info_section_names[i]);
+    (void)command_fail(call, ERR_BADARG, "INFO has no section \"%.*s\" here; it has %s", SHOWN,
+                       call->argc > 1 ? call->argv[1].text : "all", list);
+}
+
+static bool is_requested(const struct command_call *call, const char *section)
+{
+    const struct resp_arg *arg = &call->argv[1];
+    return call->argc == 1 || command_is(arg, section) || command_is(arg, "all") || command_is(arg, "default") ||
+           command_is(arg, "everything");
 }
 
 enum command_outcome command_info_verb(struct command_call *call)
 {
-    static const char *const everything[] = {"all", "default", "everything"};
-    const struct command_server *s = call->server;
-    const struct resp_arg *wanted = call->argc > 1 ? &call->argv[1] : NULL;
-    bool found = false;
-    struct buf text;
+    struct buf text, sections[INFO_SECTIONS];
 
-    for (size_t i = 0; wanted != NULL && i < sizeof(everything) / sizeof(everything[0]); i++)
-        if (command_is(&call->argv[1], everything[i]))
-            wanted = NULL;
     buf_init(&text, INFO_TEXT_MAX);
-    for (size_t i = 0; i < s->n_info; i++) {
-        if (wanted != NULL && !command_is(wanted, s->info[i].name))
+    for (size_t i = 0; i < INFO_SECTIONS; i++)
+        buf_init(&sections[i], INFO_TEXT_MAX);
+    call->server->collect(call->server->collect_arg, &(struct metric_sink){.sections = sections});
+    for (size_t i = 0; i < INFO_SECTIONS; i++) {
+        if (!is_requested(call, info_section_names[i]))
             continue;
-        info_title(&text, s->info[i].name);
-        s->info[i].write(s->info[i].arg, &text);
-        found = true;
+        if (sections[i].len > 0)
+            buf_printf(&text, "%s%s", text.len > 0 ? "\r\n" : "", buf_cstr(&sections[i]));
+        text.failed |= sections[i].failed;
     }
-    if (wanted == NULL || command_is(wanted, "registry")) {
-        info_title(&text, "registry");
-        info_registry(s->registry, &text);
-        found = true;
-    }
-    if (!found)
-        no_section(call, wanted->text);
-    else if (text.failed)
+    if (text.failed)
         (void)command_fail(call, ERR_NOMEM, "%s", err_meaning(ERR_NOMEM));
+    else if (text.len == 0)
+        no_section(call, sections);
     else
         resp_bulk(&call->reply, (const char *)text.data, text.len);
+    for (size_t i = 0; i < INFO_SECTIONS; i++)
+        buf_fini(&sections[i]);
     buf_fini(&text);
     return COMMAND_REPLIED;
 }

@@ -2,6 +2,7 @@ noinst_LIBRARIES += libpublish.a
 libpublish_a_SOURCES = \
 	src/publish/lazy.c \
 	src/publish/members.c \
+	src/publish/metrics.c \
 	src/publish/names.c \
 	src/publish/pick.c \
 	src/publish/private.h \

@@ -10,6 +10,7 @@
 #include "answer/db/db.h"
 #include "answer/db/regions.h"
 #include "answer/db/spillover.h"
+#include "base/metrics.h"
 #include "dns/zone.h"
 #include "registry/registry.h"
 
@@ -127,5 +128,8 @@ int publish_whose(struct publisher *p, const struct dns_name *name, struct publi
 const struct instance *publish_whose_next(struct publish_whose *w); /* NULL: no more */
 /* The domains, by number; NULL: there are no more. In wire form. */
 const struct dns_name *publish_domain_at(const struct publisher *p, size_t i);
+
+extern const struct metric_table publish_metrics, region_metrics;
+void publish_collect(const struct publisher *p, uint64_t mono_ms, struct metric_sink *sink);
 
 #endif

@@ -23,6 +23,7 @@ libregistry_a_SOURCES = \
 	src/registry/kv.h \
 	src/registry/label.c \
 	src/registry/lease.c \
+	src/registry/metrics.c \
 	src/registry/op.c \
 	src/registry/policy.c \
 	src/registry/private.h \

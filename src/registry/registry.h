@@ -39,6 +39,7 @@
 #include "base/err.h"
 #include "base/list.h"
 #include "base/map.h"
+#include "base/metrics.h"
 #include "base/wheel.h"
 #include "dns/name.h"
 #include "registry/check.h"
@@ -446,5 +447,7 @@ struct registry_counts {
     uint64_t guards, guards_begun; /* on now; since the start */
 };
 void registry_counts(const struct registry *r, struct registry_counts *out);
+
+extern const struct metric_table registry_metrics; /* describes a struct registry */
 
 #endif

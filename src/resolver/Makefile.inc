@@ -3,7 +3,8 @@ libresolver_a_SOURCES = \
 	src/resolver/cache.c \
 	src/resolver/cache.h \
 	src/resolver/instances.c \
-	src/resolver/instances.h
+	src/resolver/instances.h \
+	src/resolver/metrics.c
 
 noinst_LIBRARIES += libresolver_io.a
 libresolver_io_a_SOURCES = \

@@ -18,6 +18,7 @@
 #include <stdint.h>
 
 #include "base/list.h"
+#include "base/metrics.h"
 #include "registry/address.h"
 
 #define HOSTS_RUNNING_MAX  128
@@ -89,5 +90,8 @@ struct hosts_counts {
     uint64_t lookups, failures;
 };
 void hosts_counts(const struct hosts *h, struct hosts_counts *out);
+
+extern const struct metric_table resolver_metrics;
+void hosts_collect(const struct hosts *h, struct metric_sink *sink);
 
 #endif

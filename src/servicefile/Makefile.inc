@@ -13,6 +13,7 @@ libservicefile_a_SOURCES = \
 
 noinst_LIBRARIES += libservicefile_io.a
 libservicefile_io_a_SOURCES = \
+	src/servicefile/io/metrics.c \
 	src/servicefile/io/module.c \
 	src/servicefile/io/module.h \
 	src/servicefile/io/watch.c \

@@ -1,6 +1,8 @@
 noinst_LIBRARIES += libstore.a
 libstore_a_SOURCES = \
-	src/store/memory.c
+	src/store/memory.c \
+	src/store/metrics.c \
+	src/store/metrics.h
 
 noinst_LIBRARIES += libstore_io.a
 libstore_io_a_SOURCES = \

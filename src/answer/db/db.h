@@ -21,6 +21,7 @@
 #include <stdint.h>
 
 #include "base/err.h"
+#include "base/metrics.h"
 #include "dns/name.h"
 
 struct answers;       /* one per server */
@@ -64,5 +65,9 @@ struct answer_counters {
     _Atomic uint64_t by_type[2][ANSWER_TYPES]; /* what was answered over UDP, and over TCP */
 };
 const struct answer_counters *answer_reader_counters(const struct answer_reader *r);
+
+extern const struct metric_table answer_metrics;
+/* Reports the totals of the first `n_workers` readers. Control thread only. */
+void answers_collect(struct answers *a, unsigned n_workers, struct metric_sink *sink);
 
 #endif

@@ -14,6 +14,7 @@
 
 #include "answer/db/db.h"
 #include "base/buf.h"
+#include "base/metrics.h"
 #include "cluster/cluster.h"
 #include "cluster/io/peers.h"
 #include "protocol/command.h"
@@ -54,10 +55,10 @@ void node_flush(struct node *n);
 /* On the clock of turns (mono_ms): when there is work without an event. */
 uint64_t node_next_ms(const struct node *n);
 
-/* A section of INFO; `arg`: a struct node. */
-void node_info(void *arg, struct buf *out);
-
 /* After the registry, before the loop. What is on its way goes without a word. NULL is allowed. */
 void node_free(struct node *n);
+
+extern const struct metric_table cluster_metrics;
+void node_collect(const struct node *n, struct metric_sink *sink);
 
 #endif

@@ -1,4 +1,4 @@
-/* Shared by module.c, info.c, which says of it what people want to know, and reporter.c. */
+/* The state of a cluster node, shared by module.c, metrics.c and reporter.c. */
 #ifndef CLUSTER_IO_PRIVATE_H
 #define CLUSTER_IO_PRIVATE_H
 

@@ -3,29 +3,16 @@
  * circle. */
 #include "config.h" /* _GNU_SOURCE */
 
-#include <inttypes.h>
-#include <stdio.h>
 #include <string.h>
 
 #include "base/log.h"
 #include "daemon/server.h"
 #include "dns/proto.h"
-#include "http/api/metrics.h"
 
 #define LOOK_S     1.0
 #define LOOKS      3 /* that find all upstreams failing before it is told */
 #define ERRORS_MIN 5 /* some names are errors for everybody */
 #define SILENT_MIN 2 /* one query may be lost */
-
-static uint64_t sum(const struct server *s, size_t offset)
-{
-    uint64_t n = 0;
-    for (unsigned i = 0; s->workers != NULL && i < s->n_workers && s->workers[i] != NULL; i++) {
-        const struct forward_counters *c = forward_counters(worker_forward(s->workers[i]));
-        n += counter_get((const _Atomic uint64_t *)(const void *)((const char *)c + offset));
-    }
-    return n;
-}
 
 static struct forward_health health(const struct server *s, size_t server)
 {
@@ -61,28 +48,25 @@ static char *text_of(const struct forward_server *server, char out[LISTEN_TEXT_M
     return listen_text(&at, out);
 }
 
-void server_forward_info(void *arg, struct buf *out)
+void server_forward_collect(const struct server *s, struct metric_sink *sink)
 {
-    const struct server *s = arg;
-#define INFO_LINE(name, meaning)                                                                                       \
-    command_info_line(out, #name, "%" PRIu64, sum(s, offsetof(struct forward_counters, name)));
-    FORWARD_COUNTER_TABLE(INFO_LINE)
-#undef INFO_LINE
+    struct forward_values v = {.n_upstreams = s->forwarding.n_servers, .is_failing = s->upstreams.are_failing};
+    char addresses[FORWARD_SERVERS_MAX][LISTEN_TEXT_MAX];
+    for (unsigned i = 0; s->workers != NULL && i < s->n_workers && s->workers[i] != NULL; i++)
+        counters_accumulate(&v.sum, forward_counters(worker_forward(s->workers[i])), sizeof(v.sum));
+    for (size_t i = 0; i < v.n_upstreams; i++) {
+        struct forward_health h = health(s, i);
+        v.upstreams[i] = (struct upstream_values){text_of(&s->forwarding.servers[i], addresses[i]), state_of(&h), h};
+    }
     const struct config_forward *c = &s->inputs->config->forward;
     struct buf files;
     buf_init(&files, 0);
     for (size_t i = 0; i < c->n_upstreams; i++)
         if (c->upstreams[i].file[0] != '\0')
             buf_printf(&files, "%s%s", files.len > 0 ? "," : "", c->upstreams[i].file);
-    command_info_line(out, "upstream_files", "%s", buf_cstr(&files));
+    v.files = buf_cstr(&files);
+    metrics_emit(sink, &forward_metrics, &v);
     buf_fini(&files);
-    for (size_t i = 0; i < s->forwarding.n_servers; i++) {
-        char name[32], text[LISTEN_TEXT_MAX];
-        struct forward_health h = health(s, i);
-        snprintf(name, sizeof(name), "upstream_%zu", i);
-        command_info_line(out, name, "address=%s,rtt_ms=%.1f,unanswered=%" PRIu32 ",state=%s",
-                          text_of(&s->forwarding.servers[i], text), h.rtt_us / 1e3, h.silent, state_of(&h));
-    }
 }
 
 /* ── the log ── */
@@ -145,18 +129,4 @@ void server_watch_upstreams(struct server *s)
     ev_timer_init(&s->upstreams.look, on_look, LOOK_S, LOOK_S);
     s->upstreams.look.data = s;
     ev_timer_start(s->loop, &s->upstreams.look);
-}
-
-void server_forward_figures(const struct server *s, struct figures *f)
-{
-#define FIGURE(name, meaning) f->forward[FIGURE_FORWARD_##name] = sum(s, offsetof(struct forward_counters, name));
-    FORWARD_COUNTER_TABLE(FIGURE)
-#undef FIGURE
-    f->upstreams_failing = s->upstreams.are_failing;
-    for (size_t i = 0; i < s->forwarding.n_servers; i++) {
-        struct forward_health h = health(s, i);
-        text_of(&s->forwarding.servers[i], f->upstreams[i]);
-        f->upstream_rtt_ms[i] = (h.rtt_us + 999) / 1000;
-        f->upstream_silent[i] = h.silent;
-    }
 }

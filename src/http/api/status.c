@@ -1,22 +1,20 @@
 /* How the server is: for people, for Prometheus, and for whoever decides whether it gets questions. */
 #include "http/api/api.h"
 
-#include "http/api/metrics.h"
+#include <string.h>
 
 enum http_outcome own_metrics(struct http_call *call)
 {
     const struct http_app *app = &call->server->app;
-    struct figures f = {.version = call->server->version, .node = call->server->node, .store = "", .one = 1};
-    if (app->figures == NULL)
-        return http_fail(call, 503, "there are no figures");
+    if (app->collect == NULL)
+        return http_fail(call, 503, "metrics are not available");
     if (!http_reply_begin(call, 200, "text/plain; version=0.0.4; charset=utf-8"))
         return HTTP_REPLIED;
-    app->figures(app->arg, &f);
-    figures_write(&f, &call->reply->body);
+    app->collect(app->arg, &(struct metric_sink){.prometheus = &call->reply->body});
     return HTTP_REPLIED;
 }
 
-/* Who reads this knows that the control thread turns; workers that stand still are seen in the figures. */
+/* A response shows that the control thread is running. Stalled workers are reported by the metrics. */
 enum http_outcome own_alive(struct http_call *call)
 {
     return http_fail(call, 200, "ok\n");

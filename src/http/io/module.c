@@ -118,7 +118,7 @@ int server_http_new(struct server *s, struct err *e)
         .node_address = s->http_address,
         .notices = s->notifying.notices,
         .reader = answers_reader(s->answers, s->n_workers),
-        .app = {.arg = s, .figures = server_figures, .is_unready = server_is_unready},
+        .app = {.arg = s, .collect = server_collect, .is_unready = server_is_unready},
         .registry = &c->registry.options,
         .tokens = s->inputs->tokens,
         .seed = random_u64(),

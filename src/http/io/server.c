@@ -12,7 +12,6 @@
 
 #include "http/io/server.h"
 
-#include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -254,28 +253,8 @@ void httpd_configure(struct httpd *h, const struct httpd_limits *limits, const s
         exchange_renew(CONTAINER_OF(at, struct exchange, link));
 }
 
-/* ── figures ── */
-
 void httpd_counts(const struct httpd *h, struct httpd_counts *out)
 {
     *out = h->counts;
     out->waiting = h->waiters.n;
-}
-
-void httpd_info(void *httpd, struct buf *out)
-{
-    struct httpd_counts n;
-    httpd_counts(httpd, &n);
-    command_info_line(out, "http_connections", "%" PRIu64, n.open);
-    command_info_line(out, "http_accepted", "%" PRIu64, n.accepted);
-    command_info_line(out, "http_refused", "%" PRIu64, n.refused);
-    command_info_line(out, "http_slow", "%" PRIu64, n.slow);
-    command_info_line(out, "http_requests", "%" PRIu64, n.requests);
-    command_info_line(out, "http_waiting", "%" PRIu64, n.waiting);
-    command_info_line(out, "http_streams", "%" PRIu64, n.streams);
-    for (unsigned i = 2; i < 6; i++) {
-        char name[] = "http_replies_Nxx";
-        name[sizeof("http_replies_") - 1] = (char)('0' + i);
-        command_info_line(out, name, "%" PRIu64, n.by_class[i]);
-    }
 }

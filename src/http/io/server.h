@@ -15,6 +15,7 @@
 #include <ev.h>
 
 #include "base/err.h"
+#include "base/metrics.h"
 #include "core/core.h"
 #include "http/http.h"
 #include "protocol/command.h"
@@ -78,7 +79,9 @@ struct httpd_counts {
     uint64_t open, waiting, streams;  /* now: connections, blocking queries with streams at rest, streams */
 };
 void httpd_counts(const struct httpd *h, struct httpd_counts *out);
-/* A section of INFO; `httpd` is a struct httpd. */
-void httpd_info(void *httpd, struct buf *out);
+
+extern const struct metric_table http_metrics;
+/* If `h` is NULL, the INFO section is empty. */
+void httpd_collect(const struct httpd *h, struct metric_sink *sink);
 
 #endif

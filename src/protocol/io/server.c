@@ -44,36 +44,8 @@ void control_counts(const struct control *c, struct control_counts *out)
 {
     *out = c->counts;
     out->open = c->n_conns;
+    out->max_open = c->limits.clients;
     out->watching = c->n_watching;
-}
-
-static void info_clients(void *arg, struct buf *out)
-{
-    const struct control *c = arg;
-
-    command_info_line(out, "connected_clients", "%u", c->n_conns);
-    command_info_line(out, "maxclients", "%u", c->limits.clients);
-    command_info_line(out, "watching_clients", "%u", c->n_watching);
-    command_info_line(out, "accepted_total", "%llu", (unsigned long long)c->counts.accepted);
-    command_info_line(out, "refused_total", "%llu", (unsigned long long)c->counts.refused);
-    command_info_line(out, "requests_total", "%llu", (unsigned long long)c->counts.requests);
-    command_info_line(out, "slow_watchers_total", "%llu", (unsigned long long)c->counts.slow_watchers);
-    command_info_line(out, "framing_errors_total", "%llu", (unsigned long long)c->counts.framing_errors);
-    command_info_line(out, "auth_failures_total", "%llu", (unsigned long long)c->counts.auth_failures);
-}
-
-static void set_info(struct control *c, const struct control_options *o)
-{
-    size_t n = 0;
-
-    must(o->n_info < CONTROL_INFO_MAX);
-    if (o->n_info > 0)
-        c->info[n++] = o->info[0];
-    c->info[n++] = (struct command_info){.name = "clients", .write = info_clients, .arg = c};
-    for (size_t i = 1; i < o->n_info; i++)
-        c->info[n++] = o->info[i];
-    c->server.info = c->info;
-    c->server.n_info = n;
 }
 
 /* ── seats ── */
@@ -306,6 +278,8 @@ int control_new(const struct control_options *o, struct control **out)
         .changes = parts->changes,
         .time = o->time,
         .version = o->version,
+        .collect = o->collect,
+        .collect_arg = o->collect_arg,
         .cluster = o->cluster,
         .notifiers = o->notifiers,
         .notices = o->notices,
@@ -324,7 +298,6 @@ int control_new(const struct control_options *o, struct control **out)
     ev_timer_init(&c->linger, on_linger, 0., 0.);
     resp_request_init(&c->request);
     buf_init(&c->aside, 0);
-    set_info(c, o);
     control_configure(c, &o->limits, o->registry, o->password);
     *out = c;
     return 0;

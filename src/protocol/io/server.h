@@ -16,10 +16,9 @@
 #include <ev.h>
 
 #include "base/err.h"
+#include "base/metrics.h"
 #include "core/core.h"
 #include "protocol/command.h"
-
-#define CONTROL_INFO_MAX 16 /* sections of INFO */
 
 struct control;
 
@@ -35,10 +34,9 @@ struct control_options { /* all pointers are borrowed for the control's life */
     const struct loop_time *time; /* of the turn, kept current by the owner */
     const struct registry_options *registry;
     const char *version;
-    const char *password; /* NULL: none */
-    /* at most CONTROL_INFO_MAX - 1; "clients" is added after the first, "registry" at the end; copied */
-    const struct command_info *info;
-    size_t n_info;
+    const char *password;        /* NULL: none */
+    metrics_collect_fn *collect; /* emits all metrics of the server, for INFO */
+    void *collect_arg;
     const struct command_cluster *cluster; /* NULL: this server is alone; else it begins as one that is starting */
     const struct command_notifiers *notifiers;
     const struct notices *notices;
@@ -74,8 +72,11 @@ void control_flush(struct control *c);
 
 struct control_counts {
     uint64_t accepted, refused, requests, slow_watchers, framing_errors, auth_failures; /* since the start */
-    uint64_t open, watching;                                                            /* connections now */
+    uint64_t open, watching, max_open;                                                  /* connections now */
 };
 void control_counts(const struct control *c, struct control_counts *out);
+
+extern const struct metric_table protocol_metrics;
+void control_collect(const struct control *c, struct metric_sink *sink);
 
 #endif

@@ -61,7 +61,6 @@ struct control {
     struct core *core;
     uint64_t request_tag; /* from core_add_reply_handler */
     struct command_server server;
-    struct command_info info[CONTROL_INFO_MAX];
     struct control_limits limits;
     struct control_counts counts;
     struct seat *seats; /* owned, `n_seats` */

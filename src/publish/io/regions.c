@@ -3,7 +3,6 @@
  * whoever uses it. */
 #include "publish/io/regions.h"
 
-#include <inttypes.h>
 #include <string.h>
 
 #include "base/log.h"
@@ -105,12 +104,4 @@ void regions_spilled(void *server, const struct service *service, size_t region,
               LOG_NUM(now->present[region]), "expected", LOG_NUM(now->expected[region]), "answered_by",
               buf_cstr(&shares), "why", why(now, region, begins), NULL);
     buf_fini(&shares);
-}
-
-void regions_info(void *server, struct buf *out)
-{
-    const struct server *s = server;
-    const char *name;
-    for (size_t i = 0; (name = publish_region_name(s->publisher, i)) != NULL; i++)
-        command_info_line(out, name, "services_spilling=%" PRIu64, publish_spilling(s->publisher, i));
 }

@@ -21,6 +21,5 @@ void regions_change(struct server *s, const struct effect *change);
 /* The same for all that is registered: at the start, and after a reload that had other regions. */
 void regions_look(struct server *s);
 publish_spill_hook regions_spilled; /* its argument is the server */
-void regions_info(void *server, struct buf *out);
 
 #endif

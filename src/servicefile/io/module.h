@@ -9,6 +9,7 @@
 
 #include <ev.h>
 
+#include "base/metrics.h"
 #include "core/core.h"
 #include "daemon/inputs.h"
 #include "servicefile/reconcile.h"
@@ -31,5 +32,9 @@ void services_counts(const struct services *v, struct placed_counts *out);
 /* For -t: reads all files as a start would, in a registry of its own, and tells what is wrong with each. ERR_BADARG if
  * something is. */
 int services_check(const struct inputs *in, void (*tell)(const char *text)) MUST_CHECK;
+
+extern const struct metric_table servicefile_metrics;
+/* `services` and `dir` may be NULL. */
+void services_collect(const struct services *services, const char *dir, struct metric_sink *sink);
 
 #endif

@@ -137,6 +137,11 @@ static void disconnect_client(struct protocol_world *w)
     buf_reset(&w->out);
 }
 
+static void collect_registry(void *registry, struct metric_sink *sink)
+{
+    metrics_emit(sink, &registry_metrics, registry);
+}
+
 static const struct registry_options defaults = {
     .lease_default_ms = 30000,
     .lease_min_ms = 1000,
@@ -185,6 +190,8 @@ void protocol_world_init(struct protocol_world *w, const char *password)
                                         .options = &w->options,
                                         .time = &w->time,
                                         .version = "0.1.0",
+                                        .collect = collect_registry,
+                                        .collect_arg = w->registry,
                                         .password = password};
     resp_request_init(&w->request);
     buf_init(&w->in, 0);

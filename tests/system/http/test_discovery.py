@@ -176,3 +176,16 @@ def test_the_dashboard_asks_for_what_there_is(server):
     told = set(re.findall(r"# HELP (\w+)", ask(server(), "GET", "/metrics")[2]))
     told |= {"rollcall_turn_seconds_bucket", "rollcall_cluster_age_seconds"}
     assert len(asked) > 20 and asked <= told, asked - told
+
+
+def test_man_pages_list_everything_that_is_reported(server):
+    """Fails if the server collects a table that the document generator does not list."""
+    def items(page, macro):
+        with open(source_path(f"man/{page}"), encoding="utf-8") as f:
+            return set(re.findall(rf"^\.It {macro} (\S+)", f.read(), re.M))
+
+    s = server()
+    assert set(re.findall(r"# HELP (\w+)", ask(s, "GET", "/metrics")[2])) <= items("rollcall-http.7", "Ic")
+    documented = items("rollcall-protocol.7", "Sy") - {"<region>"}
+    fields = "|".join(re.sub(r"<\w+>", ".+", re.escape(name)) for name in documented)
+    assert [name for name in s.redis().info() if not re.fullmatch(fields, name)] == []

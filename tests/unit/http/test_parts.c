@@ -8,7 +8,6 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "http/api/metrics.h"
 #include "http/consul/filter.h"
 #include "http/manual.h"
 #include "http/target.h"
@@ -250,7 +249,7 @@ static void a_change_wakes_its_own(void **state)
 
 /* ── the manual ── */
 
-static void the_manual_has_every_path_and_metric(void **state)
+static void the_manual_has_every_path(void **state)
 {
     struct buf page, wanted;
     buf_init(&page, 0);
@@ -259,12 +258,7 @@ static void the_manual_has_every_path_and_metric(void **state)
     buf_puts(&wanted, ".\\\" paths begin\n");
     http_write_man(&wanted);
     buf_puts(&wanted, ".\\\" paths end\n");
-    bool has_paths = strstr(buf_cstr(&page), buf_cstr(&wanted)) != NULL;
-    buf_reset(&wanted);
-    buf_puts(&wanted, ".\\\" metrics begin\n");
-    figures_write_man(&wanted);
-    buf_puts(&wanted, ".\\\" metrics end\n");
-    if (!has_paths || strstr(buf_cstr(&page), buf_cstr(&wanted)) == NULL)
+    if (strstr(buf_cstr(&page), buf_cstr(&wanted)) == NULL)
         fail_msg("man/rollcall-http.7 is not what the tables say: run `make documents`");
     buf_fini(&page);
     buf_fini(&wanted);
@@ -282,7 +276,7 @@ int main(void)
         cmocka_unit_test(deep_and_long_filters_are_refused),
         cmocka_unit_test(json_compact_and_pretty),
         cmocka_unit_test(a_change_wakes_its_own),
-        cmocka_unit_test(the_manual_has_every_path_and_metric),
+        cmocka_unit_test(the_manual_has_every_path),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

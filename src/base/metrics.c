@@ -1,0 +1,159 @@
+/* Renders metric tables. Output is written row by row, which keeps the samples of a metric together as Prometheus
+ * requires. */
+#include "base/metrics.h"
+
+#include <ctype.h>
+#include <inttypes.h>
+#include <stdarg.h>
+#include <stdio.h>
+#include <string.h>
+
+const char *const info_section_names[INFO_SECTIONS] = {"server", "clients", "dns",   "regions", "forward",
+                                                       "health", "hosts",   "store", "cluster", "services",
+                                                       "import", "export",  "http",  "notify",  "registry"};
+
+static const char *type_name(const struct metric *row)
+{
+    const char *suffix = strrchr(row->name, '_');
+    if (row->kind == METRIC_HISTOGRAM)
+        return "histogram";
+    return suffix != NULL && strcmp(suffix, "_total") == 0 ? "counter" : "gauge";
+}
+
+void metric_field(struct metric_sink *sink, const char *key, const char *fmt, ...)
+{
+    if (sink->sections == NULL)
+        return;
+    char value[ERR_TEXT_MAX];
+    va_list args;
+    va_start(args, fmt);
+    (void)vsnprintf(value, sizeof(value), fmt, args);
+    va_end(args);
+    const char *placeholder_end = strchr(sink->name, '>');
+    buf_append(sink->out, sink->name, strcspn(sink->name, "<"));
+    if (placeholder_end != NULL)
+        buf_printf(sink->out, "%s%s", key, placeholder_end + 1);
+    buf_printf(sink->out, ":%s\r\n", value);
+}
+
+static void write_value(struct metric_sink *sink, uint64_t value)
+{
+    if (strstr(sink->name, "_seconds") != NULL)
+        buf_printf(sink->out, " %" PRIu64 ".%03" PRIu64 "\n", value / 1000, value % 1000);
+    else
+        buf_printf(sink->out, " %" PRIu64 "\n", value);
+}
+
+void metric_sample(struct metric_sink *sink, uint64_t value, ...)
+{
+    if (sink->prometheus == NULL)
+        return;
+    bool has_labels = false;
+    va_list args;
+    va_start(args, value);
+    buf_puts(sink->out, sink->name);
+    for (const char *label; (label = va_arg(args, const char *)) != NULL; has_labels = true) {
+        const char *text = va_arg(args, const char *);
+        buf_printf(sink->out, "%c%s=", has_labels ? ',' : '{', label);
+        buf_json_string(sink->out, text, strlen(text)); /* Both formats escape printable text alike. */
+    }
+    va_end(args);
+    if (has_labels)
+        buf_putc(sink->out, '}');
+    write_value(sink, value);
+}
+
+static void write_histogram(struct metric_sink *sink, const struct metric_histogram *h)
+{
+    uint64_t count = 0;
+    for (size_t i = 0; i < h->n_buckets; i++) {
+        char bound[16] = "+Inf";
+        if (i + 1 < h->n_buckets)
+            (void)snprintf(bound, sizeof(bound), "%g", h->bounds_ms[i] / 1e3);
+        count += h->counts[i];
+        buf_printf(sink->out, "%s_bucket{le=\"%s\"} %" PRIu64 "\n", sink->name, bound, count);
+    }
+    buf_printf(sink->out, "%s_count %" PRIu64 "\n%s_sum", sink->name, count, sink->name);
+    write_value(sink, h->sum_ms);
+}
+
+static uint64_t read_number(const struct metric *row, const void *member)
+{
+    return row->kind == METRIC_BOOL ? *(const bool *)member : *(const uint64_t *)member;
+}
+
+static void write_prometheus_row(struct metric_sink *sink, const struct metric *row, const void *member)
+{
+    const char *equals = strchr(row->name, '=');
+    if (equals != NULL) {
+        buf_printf(sink->out, "%s{%.*s=\"%s\"}", sink->name, (int)(equals - row->name), row->name, equals + 1);
+        write_value(sink, read_number(row, member));
+        return;
+    }
+    sink->name = row->name;
+    buf_printf(sink->out, "# HELP %s %s\n# TYPE %s %s\n", row->name, row->help, row->name, type_name(row));
+    if (row->kind == METRIC_HISTOGRAM)
+        write_histogram(sink, member);
+    else if (row->kind != METRIC_NO_MEMBER)
+        metric_sample(sink, read_number(row, member), NULL);
+}
+
+static void write_info_row(struct metric_sink *sink, const struct metric *row, const void *member)
+{
+    sink->name = row->field;
+    if (row->kind == METRIC_TEXT) {
+        const char *const *text = member;
+        metric_field(sink, "", "%s", *text != NULL ? *text : "");
+    } else if (row->kind != METRIC_NO_MEMBER) {
+        metric_field(sink, "", "%" PRIu64, read_number(row, member));
+    }
+}
+
+void metrics_emit(struct metric_sink *sink, const struct metric_table *table, const void *values)
+{
+    bool is_info = sink->sections != NULL;
+    const char *title = info_section_names[table->section];
+    sink->out = is_info ? &sink->sections[table->section] : sink->prometheus;
+    if (is_info && sink->out->len == 0)
+        buf_printf(sink->out, "# %c%s\r\n", toupper((unsigned char)title[0]), title + 1);
+    for (size_t i = 0; values != NULL && i < table->n_rows; i++) {
+        const struct metric *row = &table->rows[i];
+        const void *member = (const char *)values + row->offset;
+        bool is_absent = row->kind == METRIC_U64 && read_number(row, member) == METRIC_ABSENT;
+        if (is_absent || (is_info ? row->field : row->name) == NULL)
+            continue;
+        if (is_info)
+            write_info_row(sink, row, member);
+        else
+            write_prometheus_row(sink, row, member);
+        if (row->emit != NULL)
+            row->emit(values, sink);
+    }
+}
+
+void metrics_write_info_man(const struct metric_table *const *tables, struct buf *out)
+{
+    for (size_t t = 0; tables[t] != NULL; t++) {
+        const struct metric_table *table = tables[t];
+        if (t == 0 || tables[t - 1]->section != table->section)
+            buf_printf(out, ".Ss INFO %s\n", info_section_names[table->section]);
+        buf_puts(out, ".Bl -tag -width Ds -compact\n");
+        for (const struct metric *row = table->rows; row < table->rows + table->n_rows; row++)
+            if (row->field != NULL)
+                buf_printf(out, ".It Sy %s\n%s\n", row->field, row->help);
+        buf_puts(out, ".El\n");
+    }
+}
+
+void metrics_write_prometheus_man(const struct metric_table *const *tables, struct buf *out)
+{
+    buf_puts(out, ".Bl -tag -width Ds -compact\n");
+    for (; *tables != NULL; tables++) {
+        for (const struct metric *row = (*tables)->rows; row < (*tables)->rows + (*tables)->n_rows; row++)
+            if (row->name != NULL && strchr(row->name, '=') != NULL)
+                buf_printf(out, ".br\n.Li %s :\n%s\n", row->name, row->help);
+            else if (row->name != NULL)
+                buf_printf(out, ".It Ic %s Pq %s\n%s\n", row->name, type_name(row), row->help);
+    }
+    buf_puts(out, ".El\n");
+}

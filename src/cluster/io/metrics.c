@@ -1,0 +1,87 @@
+/* Metrics of a cluster node. `rollcall status` parses the lists of nodes and etcd members. */
+#include "config.h" /* _GNU_SOURCE */
+
+#include <inttypes.h>
+
+#include "base/log.h"
+#include "cluster/io/private.h"
+
+struct cluster_values {
+    const struct cluster *cluster;
+    struct cluster_status status;
+    struct peers_counts peers;
+    const char *name, *error;
+    uint64_t revision, lag, quota, compact_s, nodes, live_nodes, members;
+    bool is_ready;
+};
+
+static void emit_nodes(const void *values, struct metric_sink *sink)
+{
+    const struct cluster_values *v = values;
+    struct cluster_node n;
+    for (size_t i = 0; cluster_node_at(v->cluster, i, &n); i++)
+        metric_field(sink, LOG_NUM(i), "name=%s,address=%s,live=%d,leader=%d,self=%d,instances=%" PRIu64, n.name,
+                     n.address, n.is_live, n.is_leader, n.is_self, n.n_instances);
+}
+
+static void emit_members(const void *values, struct metric_sink *sink)
+{
+    const struct cluster_values *v = values;
+    struct cluster_member m;
+    for (size_t i = 0; cluster_member_at(v->cluster, i, &m); i++)
+        metric_field(sink, LOG_NUM(i),
+                     "endpoint=%s,version=%s,leader=%d,revision=%" PRId64 ",db_bytes=%" PRId64
+                     ",db_in_use_bytes=%" PRId64 ",no_space=%d,failing=%s",
+                     m.endpoint, m.version, m.is_leader, m.revision, m.db_bytes, m.db_in_use_bytes, m.has_no_space,
+                     m.failing);
+}
+
+#define AT(member) METRIC_MEMBER(struct cluster_values, member)
+static const struct metric rows[] = {
+    {"node", NULL, "Name of this node.", AT(name)},
+    {"leader", NULL, "Name of the leader, or empty.", AT(status.leader)},
+    {"ready", NULL, "1 once this node has loaded the registry, otherwise 0.", AT(is_ready)},
+    {"fresh", NULL, "1 if the view of etcd is recent enough to accept writes, otherwise 0.", AT(status.is_fresh)},
+    {"stale", NULL, "1 if DNS is served from a stale view of etcd, otherwise 0.", AT(status.is_stale)},
+    {"age_ms", "rollcall_cluster_age_seconds", "Age of this node's view of etcd, once it has one.", AT(status.age_ms)},
+    {"etcd_revision", NULL, "Latest known etcd revision.", AT(revision)},
+    {"lag", "rollcall_cluster_lag", "Number of revisions by which this node trails etcd.", AT(lag)},
+    {"etcd_failing", NULL, "Current etcd error, or empty.", AT(error)},
+    {"etcd_quota", NULL, "Value of [etcd] quota, in bytes.", AT(quota)},
+    {"compact_seconds", NULL, "Value of [etcd] compact.", AT(compact_s)},
+    {"node<n>", NULL, "One line per node: name, address, live, leader, self and instances.", .emit = emit_nodes},
+    {"nodes", NULL, "Known cluster nodes.", AT(nodes)},
+    {NULL, "rollcall_cluster_nodes", "Live cluster nodes.", AT(live_nodes)},
+    {"member<n>", NULL, "One line per etcd member, with its endpoint, version, size and status.", .emit = emit_members},
+    {"members", NULL, "Known etcd members.", AT(members)},
+    {"cluster_writes", NULL, "Changes written to etcd.", AT(status.writes)},
+    {"cluster_transactions", NULL, "Write transactions, each with one or more changes.", AT(status.transactions)},
+    {"cluster_overtaken", NULL, "Write conflicts.", AT(status.overtaken)},
+    {"cluster_undecided", NULL, "Writes with an unknown outcome.", AT(status.undecided)},
+    {"cluster_passed", NULL, "Requests proxied to the lease owner.", AT(status.passed)},
+    {"cluster_taken_over", NULL, "Instances taken over from a live node.", AT(status.taken_over)},
+    {"cluster_adopted", NULL, "Instances adopted from a node that left or failed.", AT(status.adopted)},
+    {"cluster_copies", NULL, "Full resyncs from etcd.", AT(status.copies)},
+    {"cluster_repaired", NULL, "Keys corrected by a resync.", AT(status.repaired)},
+    {"nodes_connected", NULL, "Open connections to other nodes.", AT(peers.connected)},
+    {"nodes_asked", NULL, "Requests sent to other nodes.", AT(peers.asked)},
+    {"nodes_unanswered", NULL, "Requests to other nodes that received no reply.", AT(peers.unanswered)},
+};
+const struct metric_table cluster_metrics = METRIC_TABLE(INFO_CLUSTER, rows);
+
+void node_collect(const struct node *n, struct metric_sink *sink)
+{
+    struct cluster_values v = {.cluster = n->cluster, .name = n->name, .is_ready = n->is_ready};
+    cluster_status(n->cluster, &v.status);
+    peers_counts(n->peers, &v.peers);
+    v.error = v.status.failing;
+    v.revision = (uint64_t)v.status.etcd_revision;
+    v.lag = (uint64_t)v.status.lag;
+    v.quota = n->config->etcd.quota;
+    v.compact_s = n->config->etcd.compact_ms / 1000;
+    for (struct cluster_node node; cluster_node_at(n->cluster, v.nodes, &node); v.nodes++)
+        v.live_nodes += node.is_live;
+    for (struct cluster_member member; cluster_member_at(n->cluster, v.members, &member);)
+        v.members++;
+    metrics_emit(sink, &cluster_metrics, &v);
+}

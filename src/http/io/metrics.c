@@ -1,0 +1,27 @@
+/* Metrics of the HTTP server. */
+#include "http/io/server.h"
+
+#define AT(member) METRIC_MEMBER(struct httpd_counts, member)
+static const struct metric rows[] = {
+    {"http_connections", "rollcall_http_clients", "Open HTTP connections.", AT(open)},
+    {"http_accepted", NULL, "HTTP connections accepted.", AT(accepted)},
+    {"http_refused", NULL, "HTTP connections rejected.", AT(refused)},
+    {"http_slow", NULL, "HTTP connections closed by the request timeout.", AT(slow)},
+    {"http_requests", "rollcall_http_requests_total", "HTTP requests received.", AT(requests)},
+    {"http_waiting", "rollcall_http_watchers", "Blocking queries and event streams waiting for a change.", AT(waiting)},
+    {"http_streams", NULL, "Open event streams.", AT(streams)},
+    {NULL, "rollcall_http_responses_total", "HTTP responses by status class.", METRIC_FAMILY},
+    {"http_replies_2xx", "code=2xx", "Successful responses.", AT(by_class[2])},
+    {"http_replies_3xx", "code=3xx", "Redirects and Not Modified responses.", AT(by_class[3])},
+    {"http_replies_4xx", "code=4xx", "Client errors.", AT(by_class[4])},
+    {"http_replies_5xx", "code=5xx", "Server errors.", AT(by_class[5])},
+};
+const struct metric_table http_metrics = METRIC_TABLE(INFO_HTTP, rows);
+
+void httpd_collect(const struct httpd *h, struct metric_sink *sink)
+{
+    struct httpd_counts counts;
+    if (h != NULL)
+        httpd_counts(h, &counts);
+    metrics_emit(sink, &http_metrics, h != NULL ? &counts : NULL);
+}

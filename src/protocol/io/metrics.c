@@ -1,0 +1,23 @@
+/* Metrics of the protocol server. */
+#include "protocol/io/server.h"
+
+#define AT(member) METRIC_MEMBER(struct control_counts, member)
+static const struct metric rows[] = {
+    {"connected_clients", "rollcall_clients", "Open protocol connections.", AT(open)},
+    {"maxclients", NULL, "Maximum number of protocol connections.", AT(max_open)},
+    {"watching_clients", "rollcall_watchers", "Protocol connections that watch for changes.", AT(watching)},
+    {"accepted_total", NULL, "Protocol connections accepted.", AT(accepted)},
+    {"refused_total", "rollcall_clients_refused_total", "Protocol connections rejected at the limit.", AT(refused)},
+    {"requests_total", "rollcall_requests_total", "Protocol requests received.", AT(requests)},
+    {"slow_watchers_total", NULL, "Watchers dropped for reading too slowly.", AT(slow_watchers)},
+    {"framing_errors_total", NULL, "Requests with invalid framing.", AT(framing_errors)},
+    {"auth_failures_total", NULL, "Failed authentication attempts.", AT(auth_failures)},
+};
+const struct metric_table protocol_metrics = METRIC_TABLE(INFO_CLIENTS, rows);
+
+void control_collect(const struct control *c, struct metric_sink *sink)
+{
+    struct control_counts counts;
+    control_counts(c, &counts);
+    metrics_emit(sink, &protocol_metrics, &counts);
+}

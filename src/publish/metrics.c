@@ -1,0 +1,47 @@
+/* Metrics of the published names and of regional spillover. */
+#include <inttypes.h>
+
+#include "publish/private.h"
+
+struct publish_values {
+    struct publish_counts counts;
+    uint64_t uncached, retired_bytes, stalled_ms;
+};
+
+#define AT(member) METRIC_MEMBER(struct publish_values, member)
+static const struct metric rows[] = {
+    {NULL, "rollcall_names", "Published names, excluding instance names that are not queried.", AT(counts.names)},
+    {"names_hot", "rollcall_names_built", "Names with cached responses.", AT(counts.hot)},
+    {"names_cold", NULL, "Names without cached responses.", AT(uncached)},
+    {"names_wanted", NULL, "Build requests received from the workers.", AT(counts.wants)},
+    {"retired_bytes", "rollcall_retired_bytes", "Size of replaced responses not yet freed.", AT(retired_bytes)},
+    {"behind_ms", "rollcall_answers_behind_seconds", "Time for which a stalled worker has blocked publishing.",
+     AT(stalled_ms)},
+};
+const struct metric_table publish_metrics = METRIC_TABLE(INFO_DNS, rows);
+
+static void emit_regions(const void *publisher, struct metric_sink *sink)
+{
+    const char *name;
+    for (size_t i = 0; (name = publish_region_name(publisher, i)) != NULL; i++) {
+        metric_field(sink, name, "services_spilling=%" PRIu64, publish_spilling(publisher, i));
+        metric_sample(sink, publish_spilling(publisher, i), "region", name, NULL);
+    }
+}
+
+static const struct metric region_rows[] = {
+    {"<region>", "rollcall_region_spilling_services", "Services that spill over to other regions, by client region.",
+     .emit = emit_regions},
+};
+const struct metric_table region_metrics = METRIC_TABLE(INFO_REGIONS, region_rows);
+
+void publish_collect(const struct publisher *p, uint64_t mono_ms, struct metric_sink *sink)
+{
+    uint64_t since_ms = publish_behind_since_ms(p);
+    struct publish_values v = {.counts = p->counts,
+                               .uncached = p->counts.names - p->counts.hot,
+                               .retired_bytes = answers_retired(p->answers),
+                               .stalled_ms = since_ms != 0 ? mono_ms - since_ms : 0};
+    metrics_emit(sink, &publish_metrics, &v);
+    metrics_emit(sink, &region_metrics, publish_region_name(p, 0) != NULL ? p : NULL);
+}

@@ -1,0 +1,18 @@
+/* Metrics of the resolver cache. */
+#include "resolver/cache.h"
+
+#define AT(member) METRIC_MEMBER(struct hosts_counts, member)
+static const struct metric rows[] = {
+    {"names", "rollcall_host_names", "Host names of instances and upstreams in the resolver cache.", AT(names)},
+    {"names_unresolved", "rollcall_host_names_unresolved", "Host names whose latest lookup failed.", AT(failing)},
+    {"lookups", "rollcall_host_lookups_total", "Host name lookups.", AT(lookups)},
+    {"lookups_failed", NULL, "Host name lookups that failed.", AT(failures)},
+};
+const struct metric_table resolver_metrics = METRIC_TABLE(INFO_HOSTS, rows);
+
+void hosts_collect(const struct hosts *h, struct metric_sink *sink)
+{
+    struct hosts_counts counts;
+    hosts_counts(h, &counts);
+    metrics_emit(sink, &resolver_metrics, &counts);
+}

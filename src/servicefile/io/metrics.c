@@ -1,0 +1,24 @@
+/* Metrics of the service files. */
+#include "servicefile/io/module.h"
+
+struct servicefile_values {
+    const char *dir;
+    struct placed_counts counts;
+};
+
+#define AT(member) METRIC_MEMBER(struct servicefile_values, member)
+static const struct metric rows[] = {
+    {"services_dir", NULL, "Directory of the service files, or empty.", AT(dir)},
+    {"service_files", NULL, "Service files found.", AT(counts.files)},
+    {"service_files_in_error", NULL, "Service files that are invalid or were not fully applied.", AT(counts.files_bad)},
+    {"service_file_instances", NULL, "Instances defined by service files.", AT(counts.instances)},
+};
+const struct metric_table servicefile_metrics = METRIC_TABLE(INFO_SERVICES, rows);
+
+void services_collect(const struct services *services, const char *dir, struct metric_sink *sink)
+{
+    struct servicefile_values v = {.dir = dir};
+    if (services != NULL)
+        services_counts(services, &v.counts);
+    metrics_emit(sink, &servicefile_metrics, &v);
+}
