@@ -63,4 +63,5 @@ EXTRA_DIST += \
 	CONTRIBUTING.md \
 	docs/architecture.md \
 	docs/decisions \
+	docs/design \
 	docs/notify.md docs/operations.md docs/page.png docs/scale.md
