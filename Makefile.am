@@ -63,6 +63,7 @@ if TESTS_ON
 include tests/system/Makefile.inc
 include tests/unit/Makefile.inc
 include tests/sim/Makefile.inc
+include tests/model/Makefile.inc
 include tests/conformance/Makefile.inc
 include tests/fuzz/Makefile.inc
 endif

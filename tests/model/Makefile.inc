@@ -1,0 +1,8 @@
+# tests/model: exhaustive check of the lease protocol (docs/design/lease-protocol.md)
+TESTS += tests/model/run
+dist_check_SCRIPTS += tests/model/run
+EXTRA_DIST += \
+	tests/model/check.py \
+	tests/model/creation.py \
+	tests/model/expiry.py \
+	tests/model/explore.py
