@@ -19,9 +19,8 @@
  * nodes, and unique. When etcd was replaced or restored, the first node that sees it raises the offset, so that they
  * never go back.
  *
- * The rules that make leases safe (session, freshness, adoption, undecided writes) stand above the functions that hold
- * them; all of them are checked by tests/sim, which runs clusters on virtual time with everything late, lost, cut and
- * killed. */
+ * The numbered rules that make leases safe are defined in docs/design/lease-protocol.md. tests/model checks the rules,
+ * and tests/sim checks this implementation under delays, message loss, partitions and crashes. */
 #ifndef CLUSTER_CLUSTER_H
 #define CLUSTER_CLUSTER_H
 

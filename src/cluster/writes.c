@@ -51,7 +51,7 @@ static void leave(struct cluster *c, struct write *w)
     list_remove(&w->item.link);
 }
 
-/* ── ghosts ──
+/* ── ghosts (rule 10) ──
  *
  * The registry decides an op anew that was overtaken. If it was to make an instance where nothing was, its transaction
  * may still be done: others may have made the instance and taken it away again, so that nothing is there once more.

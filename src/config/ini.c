@@ -1,9 +1,9 @@
 /* Reads the INI text and the overrides into a draft.
  *
  * inih splits keys from values and drops comments; it is fed one line at a time by a reader of our own, because what
- * Debian's build does with lines is not what a configuration wants (docs/decisions/070): it silently cuts a line at 195
- * bytes and a section's name at 49, counts the rest of a cut line as a line, and takes an indented line as more of the
- * value above. So the reader measures each line, removes its indentation, and keeps the section headings to itself.
+ * Debian's build does with lines is not what a configuration wants (docs/design/config.md): it silently cuts a line at
+ * 195 bytes and a section's name at 49, counts the rest of a cut line as a line, and takes an indented line as more of
+ * the value above. So the reader measures each line, removes its indentation, and keeps the section headings to itself.
  *
  * The first error ends the reading: after a wrong section heading every key would look wrong. */
 #include "config/ini.h"

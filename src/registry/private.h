@@ -317,7 +317,7 @@ void placements_free(struct registry *r);
 int renew_event(struct registry *r, const struct event *ev, uint64_t now_ms, struct effects *out) MUST_CHECK;
 /* A lease begins now; a closed session cuts it. */
 uint64_t lease_end(const struct registry *r, struct entry *e, bool is_cut, uint64_t now_ms);
-/* for how long it goes on after what was promised */
+/* Milliseconds for which a lease outlasts its acknowledged deadline (rule 4 of docs/design/lease-protocol.md). */
 uint64_t lease_slack(const struct registry *r, const struct entry *e);
 void lease_renew(struct registry *r, struct entry *e, bool is_cut, uint64_t now_ms, struct effects *out);
 int time_event(struct registry *r, uint64_t now_ms, struct effects *out) MUST_CHECK;

@@ -12,8 +12,8 @@
  * has waited for WAIT_MS is refused when its turn comes.
  *
  * An own delete whose outcome is unknown may still come to pass. A renewal is acknowledged then only after the instance
- * was written again, which that delete cannot survive. A write that was not done changes nothing, whoever wanted it:
- * what the registry wants by itself it wants again RETRY_MS later. */
+ * was written again, which that delete cannot survive (rule 6 of docs/design/lease-protocol.md). A write that was not
+ * done changes nothing, whoever wanted it: what the registry wants by itself it wants again RETRY_MS later. */
 #include "registry/private.h"
 
 #define TRIES_MAX 5

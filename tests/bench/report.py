@@ -8,7 +8,7 @@ HEAD = """# What an answer, a renewal, a check, a million leases and a durable r
 
 Written by `make bench` (answers, forwarding, renewals), `make bench-checks`, `make bench-scale`, `make bench-store`,
 `make bench-cluster` and `make bench-http`; each replaces its own sections.
-How it is measured, and why so: [docs/decisions/130](../../docs/decisions/130-a-bench-that-anybody-can-run.md).
+The method is described in [docs/design/benchmarks.md](../../docs/design/benchmarks.md).
 """
 ORDER = ("Answers", "Forwarding", "Renewals", "Checks", "Scale", "Store", "Cluster", "Import and export", "HTTP")
 

@@ -1,5 +1,5 @@
-/* Which other clusters are asked for a name that nobody here can serve: decision 356. It lies in bodies and domains,
- * and is read by forward_ask. */
+/* The remote clusters to query when a name has no local instance to serve. The list is stored in response templates
+ * and domains, and is read by forward_ask. See docs/decisions/0021-remote-clusters-as-subdomains.md. */
 #ifndef ANSWER_DB_FAILOVER_H
 #define ANSWER_DB_FAILOVER_H
 

@@ -4,7 +4,7 @@ Ops of one instance are sent in order, on one connection, and take effect in tha
 not answered, any first few may have happened, and none of the rest; on a disk that fails (`may_refuse`) any of them, in
 order, because the server may have refused some without being able to say so. One that was answered with -UNAVAILABLE
 has not happened in the running server; in the file it may stand until the next commit has taken its place
-(docs/decisions/160), so only a crash before that commit may bring it back.
+(docs/design/store.md), so only a crash before that commit may bring it back.
 
 A state is None (not registered) or (version, is_draining); the version stands for the whole description.
 """

@@ -1,5 +1,5 @@
-"""Bytes that no client sends. The bar: the answer that the design names, or silence, or a closed connection; and the
-next good question is answered."""
+"""Malformed queries. The server must send the expected error response, drop the query or close the connection,
+and it must answer the next valid query."""
 
 import random
 import struct
