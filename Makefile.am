@@ -54,7 +54,7 @@ PURE_LIBS = libhttp.a libetcdsync.a libservicefile.a libcluster.a libprotocol.a 
 	libdns.a libbase.a $(LDNS_LIBS) $(INIH_LIBS) $(JANSSON_LIBS)
 IO_LIBS = libhttp_io.a libetcdsync_io.a libservicefile_io.a libcluster_io.a libprotocol_io.a libnotify_io.a \
 	libnameserver.a libcore_io.a libhealth_io.a libhealth_proto.a libforward_io.a libresolver_io.a libpublish_io.a \
-	libstore_io.a libetcd_io.a libetcd_proto.a libnet.a libsys.a libdns_io.a libbase_io.a $(PURE_LIBS) $(CURL_LIBS) $(CARES_LIBS) \
+	libstore_io.a libetcd_io.a libetcd_proto.a libnet.a libsys.a libconfig_io.a libdns_io.a libbase_io.a $(PURE_LIBS) $(CURL_LIBS) $(CARES_LIBS) \
 	$(SQLITE_LIBS) $(NGHTTP2_LIBS) $(OPENSSL_LIBS) $(PROTOBUF_C_LIBS) $(MICROHTTPD_LIBS) $(GNUTLS_LIBS) $(EV_LIBS) \
 	$(SECCOMP_LIBS)
 

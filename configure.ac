@@ -76,6 +76,8 @@ AC_DEFINE_UNQUOTED([FREES_AT_EXIT], [$frees_at_exit],
 AS_IF([test "x$with_seccomp" = xyes && test -z "$RC_SANITIZE"], [has_seccomp=1], [has_seccomp=0])
 AC_DEFINE_UNQUOTED([HAVE_SECCOMP], [$has_seccomp],
   [1: the server filters its system calls; not with sanitizers, which trace the process and map what they like])
+AC_DEFINE([WITH_ETCD], [1], [1: the server supports etcd])
+AC_DEFINE([WITH_HTTP], [1], [1: the server has the HTTP interface])
 AC_ARG_ENABLE([werror], [AS_HELP_STRING([--enable-werror], [warnings are errors (CI)])])
 
 RC_WARN="-Wall -Wextra -Wshadow -Wstrict-prototypes -Wmissing-prototypes -Wpointer-arith -Wcast-qual -Wwrite-strings -Wundef -Wvla -Wformat=2 -Wno-unused-parameter"

@@ -1,5 +1,6 @@
-/* The configuration: one table of options (config/options.c) whose rows feed the parser, the sample file, the man page
- * and --help. A new option is one row and one field here. INI through inih. */
+/* The configuration. A schema lists the sections; the rows of each section drive the parser, the defaults, the reload
+ * check, the sample file and the man page. The sections that several features read are members of struct config. Each
+ * other section is defined in FEATURE/options.[ch], with an accessor whose result lives as long as the config. */
 #ifndef CONFIG_CONFIG_H
 #define CONFIG_CONFIG_H
 
@@ -14,17 +15,15 @@
 #include "registry/check_spec.h"
 #include "registry/registry.h"
 
-#define CONFIG_CPUS_MAX        1024 /* the kernel's cpu_set_t */
-#define CONFIG_LIST_MAX        32
-#define CONFIG_SUBNETS_MAX     256     /* of a region: as many as fit a line */
-#define CONFIG_HOST_MAX        255     /* bytes of a host's name */
-#define CONFIG_DOMAIN_MAX      120     /* bytes of a domain in wire form: room for ID.NAME before it */
-#define CONFIG_LINE_MAX        4096    /* bytes of one line; a longer one is refused */
-#define CONFIG_FILE_MAX        1048576 /* bytes of the file */
-#define CONFIG_SECTIONS_MAX    4096    /* sections */
-#define CONFIG_REGIONS_MAX     64
-#define CONFIG_NOTIFY_NAME_MAX 63
-#define CONFIG_NOTIFY_MAX      64 /* sections [notify NAME]: one bit each in a word */
+#define CONFIG_CPUS_MAX     1024 /* the kernel's cpu_set_t */
+#define CONFIG_LIST_MAX     32
+#define CONFIG_SUBNETS_MAX  256     /* of a region: as many as fit a line */
+#define CONFIG_HOST_MAX     255     /* bytes of a host's name */
+#define CONFIG_DOMAIN_MAX   120     /* bytes of a domain in wire form: room for ID.NAME before it */
+#define CONFIG_LINE_MAX     4096    /* bytes of one line; a longer one is refused */
+#define CONFIG_FILE_MAX     1048576 /* bytes of the file */
+#define CONFIG_SECTIONS_MAX 4096    /* sections */
+#define CONFIG_REGIONS_MAX  64
 
 /* An address to listen on: `address:port`, `[v6]:port` or `unix:/path`. */
 struct config_listen {
@@ -45,35 +44,6 @@ struct config_clients { /* "local, 10.0.0.0/8" */
     bool has_local;     /* loopback and the networks of this host */
     struct config_network networks[CONFIG_LIST_MAX];
     size_t n;
-};
-
-struct config_upstream {              /* "192.0.2.53", "[2001:db8::53]:5353", "dns.example.com", "/etc/resolv.conf" */
-    char file[128];                   /* whose name servers are meant, in the form of resolv.conf(5); "": the host */
-    char host[HOST_NAME_LEN_MAX + 1]; /* "": the address */
-    bool is_v6;
-    uint8_t address[16];
-    uint16_t port;
-};
-
-enum config_import_form { IMPORT_SKYDNS, IMPORT_ENDPOINTS, IMPORT_PLAIN };
-
-struct config_import { /* "skydns:/skydns", "plain:=user_service|video_service" */
-    enum config_import_form form;
-    bool is_names;   /* `where` has names of services, which are keys themselves */
-    char where[256]; /* the beginning of the keys */
-};
-
-struct config_forward {     /* [forward]; of [forward DOMAIN] only the first three and upstreams */
-    struct dns_name domain; /* folded exact; the root for [forward] */
-    struct dns_name as;     /* folded exact: what its upstreams call the domain; len 0: the same */
-    bool is_cluster;        /* it lies in a domain of ours: another cluster has that part */
-    struct config_upstream upstreams[CONFIG_LIST_MAX];
-    size_t n_upstreams; /* 0: nothing is forwarded */
-    struct config_clients allow;
-    uint32_t timeout_ms, tries;
-    bool has_random_case;
-    uint32_t cache; /* bytes */
-    uint32_t serve_stale_ms;
 };
 
 enum config_sandbox { CONFIG_SANDBOX_YES, CONFIG_SANDBOX_STRICT, CONFIG_SANDBOX_NO };
@@ -106,36 +76,13 @@ struct config_script { /* [script NAME]: the only commands a check can run */
     uint32_t output_max;
 };
 
-enum config_notify_type { CONFIG_NOTIFY_MAIL, CONFIG_NOTIFY_WEBHOOK, CONFIG_NOTIFY_EXEC, CONFIG_NOTIFY_SYSLOG };
-enum config_notify_format { CONFIG_FORMAT_JSON, CONFIG_FORMAT_SLACK, CONFIG_FORMAT_MATRIX, CONFIG_FORMAT_ALERTMANAGER };
+struct draft_section;
 
-struct config_notify { /* [notify NAME]; texts are NULL where nothing is given */
-    char name[CONFIG_NOTIFY_NAME_MAX + 1];
-    enum config_notify_type type;
-    char *url; /* webhook */
-    enum config_notify_format format;
-    char *server; /* mail: "smtp.example.com:587", "smtps://smtp.example.com"; NULL: this host. syslog: its socket */
-    bool has_tls; /* of a mail server */
-    char *to[CONFIG_LIST_MAX];
-    size_t n_to;
-    char *from;
-    /* of mail and webhook; with a file `password` is its first line (daemon/inputs.c) */
-    char *user, *password, *password_file;
-    char *secret, *secret_file; /* signs what a webhook gets; likewise */
-    char *ca_file;              /* PEM; NULL: whom the system trusts */
-    char *command;              /* exec: absolute path and arguments, split at blanks; no shell */
-    char *services[CONFIG_LIST_MAX], *tags[CONFIG_LIST_MAX]; /* names, and patterns with '*' */
-    size_t n_services, n_tags;                               /* 0: all */
-    uint32_t events;                                         /* a bit for each of config_event_words */
-    unsigned severity;                                       /* index of config_severity_words: the least one */
-    uint32_t group_ms, repeat_ms;
-    struct config_hours {
-        uint16_t from, to;
-    } quiet; /* minutes of the day, local time; the same: never */
+/* The values of a section: an array of its struct. The unnamed section comes first, then named ones in file order. */
+struct config_values {
+    void *items;
+    size_t n;
 };
-
-/* As an operator writes them, in the order of enum notice_kind and enum notice_severity; each ends with NULL. */
-extern const char *const config_event_words[], *const config_severity_words[];
 
 struct config {
     struct {
@@ -183,53 +130,17 @@ struct config {
         uint32_t line_max;   /* bytes of one inline line or one argument */
         uint32_t output_max; /* bytes waiting for a slow reader before it is dropped */
     } registry;
-    struct {
-        struct config_listen listen[CONFIG_LIST_MAX], tls_listen[CONFIG_LIST_MAX];
-        size_t n_listen, n_tls_listen;
-        char *tls_cert, *tls_key, *tls_client_ca; /* PEM files; NULL: none */
-        char *tokens;                             /* a file; NULL: everybody may do everything */
-        bool insecure;
-        struct dns_name names[CONFIG_LIST_MAX]; /* by which a browser may ask without a token */
-        size_t n_names;
-        uint32_t clients, clients_per_address;
-        uint32_t body_max;
-        uint32_t idle_ms; /* until a whole request must have come */
-    } http;
-    struct {
-        uint32_t max_probes;
-        char *ca_file; /* for https checks; NULL: whom the system trusts */
-    } health;
-    struct {
-        char *type, *path;
-    } store;
-    struct {
-        char *endpoints[CONFIG_LIST_MAX]; /* "10.0.0.5:2379", "[2001:db8::5]:2379", "etcd-1.example:2379" */
-        size_t n_endpoints;
-        char *prefix;
-        char *node;    /* NULL: the host's name */
-        char *address; /* "10.0.0.5:5380"; NULL: config_node_listener finds one */
-        uint32_t session_s, freshness_ms, stale_ms, compact_ms;
-        uint64_t quota; /* bytes */
-        bool has_tls;
-        char *ca_file, *cert_file, *key_file;
-        char *user, *password_file;
-        struct config_import import[CONFIG_LIST_MAX];
-        size_t n_import;
-        struct config_import export[CONFIG_LIST_MAX];
-        size_t n_export;
-    } etcd;
-    struct config_forward forward;
-    struct config_forward *forward_domains; /* sections [forward DOMAIN] */
-    size_t n_forward_domains;
+    const struct dns_name *clusters[CONFIG_SECTIONS_MAX]; /* the subdomains that are forwarded to other clusters */
+    size_t n_clusters;
     struct config_service *services;
     size_t n_services;
     struct config_region *regions;
     size_t n_regions;
     struct config_script *scripts;
     size_t n_scripts;
-    struct config_notify *notify;
-    size_t n_notify;
     bool is_dev;
+    const struct config_schema *schema;
+    struct config_values values[]; /* one for each section of the schema */
 };
 
 /* "section.key=value" of a -o option or a short form; applied after the file. */
@@ -237,33 +148,32 @@ struct config_override {
     const char *section, *key, *value;
 };
 
+extern const struct config_section server_section, dns_section, registry_section, service_section, region_section,
+    script_section;
+
 struct config_source {
-    const char *path; /* NULL: defaults only */
-    bool is_dev;      /* --dev: its defaults in place of the ordinary ones; no file unless given */
+    const struct config_schema *schema; /* must outlive the configuration */
+    const char *path;                   /* NULL: defaults only */
+    bool is_dev;                        /* --dev: its defaults in place of the ordinary ones; no file unless given */
     const struct config_override *overrides;
     size_t n_overrides;
 };
 
-/* Reads everything or nothing. ERR_BADARG with "FILE:LINE: unknown key \"tll\" in [dns]; did you mean \"ttl\"?" for
- * unknown keys and sections, bad values (the text says what would be right), clashes between options. */
-int config_load(const struct config_source *src, struct config **out, struct err *e) MUST_CHECK;
-/* The same from memory, for tests and fuzzing. */
+/* Parses and validates `text`, which messages call `label`. Returns 0, ERR_NOMEM, or ERR_BADARG with a message such as
+ * "FILE:LINE: unknown key \"tll\" in [dns]; did you mean \"ttl\"?". The caller frees the result. */
 int config_parse(const char *text, size_t len, const char *label, const struct config_source *src, struct config **out,
                  struct err *e) MUST_CHECK;
 void config_free(struct config *c); /* NULL is allowed */
+/* The section must be in the schema of `c`. */
+const struct config_values *config_values(const struct config *c, const struct config_section *section);
 
 /* Names, as "section.key", of options that differ between the two but cannot be changed without a restart;
  * comma-separated. */
 void config_fixed_changes(const struct config *now, const struct config *next, struct buf *out);
 
 /* The commented sample with every option; the OPTIONS section of rollcalld.conf(5) as mdoc. */
-void config_write_sample(struct buf *out);
-void config_write_man(struct buf *out);
-
-/* The first listener of the protocol that other machines can reach; with --dev, where all is on one machine, one on
- * loopback will do. Its index, or -1. */
-int config_node_listener(const struct config *c);
-bool config_uses_etcd(const struct config *c); /* as the store, or for what is imported */
+void config_write_sample(const struct config_schema *schema, struct buf *out);
+void config_write_man(const struct config_schema *schema, struct buf *out);
 
 int config_listen_parse(const char *text, struct config_listen *out, struct err *e) MUST_CHECK;
 bool config_listen_is_local(const struct config_listen *l); /* a Unix socket, or loopback */

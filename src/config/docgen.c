@@ -5,7 +5,6 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "config/config.h"
 #include "config/option.h"
 
 #define SAMPLE_WIDTH 100
@@ -50,25 +49,24 @@ static void sample_option(struct buf *out, const struct option *row)
     buf_printf(out, "#%s = %s\n\n", row->key, value != NULL ? value : "");
 }
 
-static void sample_section(struct buf *out, const struct section *s)
+static void sample_section(struct buf *out, const struct config_section *s)
 {
     buf_puts(out, "# ──\n");
     sample_paragraph(out, s->help);
     buf_printf(out, s->sample_name != NULL ? "#[%s %s]\n\n" : "[%s]\n\n", s->name, s->sample_name);
-    for (const struct option *row = option_table; row->section != NULL; row++)
-        if (strcmp(row->section, s->name) == 0)
-            sample_option(out, row);
+    for (size_t i = 0; i < s->n_rows; i++)
+        sample_option(out, &s->rows[i]);
 }
 
-void config_write_sample(struct buf *out)
+void config_write_sample(const struct config_schema *schema, struct buf *out)
 {
     buf_puts(out, "# rollcalld.conf: every option of rollcalld with its default; see rollcalld.conf(5).\n"
                   "# Check a change with `rollcalld -t -c FILE`, then send the server a SIGHUP.\n"
                   "#\n"
                   "# Lists are comma-separated. Durations are 500ms, 30s, 5m, 1h; sizes 4096, 64k, 8m.\n"
                   "# A comment begins with # or ; at the beginning of a line or behind a blank.\n\n");
-    for (const struct section *s = section_table; s->name != NULL; s++)
-        sample_section(out, s);
+    for (size_t i = 0; i < schema->n_sections; i++)
+        sample_section(out, schema->sections[i]);
 }
 
 /* ── rollcalld.conf(5) ── */
@@ -127,19 +125,18 @@ static void man_option(struct buf *out, const struct option *row)
         buf_puts(out, "Changes with a restart only.\n");
 }
 
-static void man_section(struct buf *out, const struct section *s)
+static void man_section(struct buf *out, const struct config_section *s)
 {
     buf_printf(out, ".Ss Section %s%s\n", s->name, s->sample_name != NULL ? " NAME" : "");
     man_text(out, s->help);
     buf_puts(out, ".Bl -tag -width Ds\n");
-    for (const struct option *row = option_table; row->section != NULL; row++)
-        if (strcmp(row->section, s->name) == 0)
-            man_option(out, row);
+    for (size_t i = 0; i < s->n_rows; i++)
+        man_option(out, &s->rows[i]);
     buf_puts(out, ".El\n");
 }
 
-void config_write_man(struct buf *out)
+void config_write_man(const struct config_schema *schema, struct buf *out)
 {
-    for (const struct section *s = section_table; s->name != NULL; s++)
-        man_section(out, s);
+    for (size_t i = 0; i < schema->n_sections; i++)
+        man_section(out, schema->sections[i]);
 }

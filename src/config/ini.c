@@ -9,17 +9,18 @@
 #include "config/ini.h"
 
 #include <ini.h>
+#include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
 #include "base/must.h"
 #include "base/nearest.h"
-#include "registry/description.h"
+#include "config/option.h"
 
 #define INIH_LINE_EXTRA 3 /* CR, LF and NUL, as ini.h wants */
 
-struct reading {
+struct ini_input {
     struct draft *draft;
     struct err *e;
     const char *at, *end;          /* the text not yet read */
@@ -28,137 +29,105 @@ struct reading {
     int rc;
 };
 
-void draft_init(struct draft *d, const char *label)
-{
-    *d = (struct draft){.label = label};
-}
-
-static void section_free(struct draft_section *s)
-{
-    for (size_t i = 0; i < DRAFT_ROWS_MAX; i++)
-        free(s->settings[i].value);
-    free(s->name);
-    free(s);
-}
-
 void draft_fini(struct draft *d)
 {
-    for (size_t i = 0; i < d->n_sections; i++)
-        section_free(d->sections[i]);
-    free(d->sections);
-    *d = (struct draft){.label = NULL};
+    for (struct draft_section *s; (s = d->first) != NULL; free(s)) {
+        d->first = s->next;
+        for (size_t i = 0; i < s->section->n_rows; i++)
+            free(s->settings[i].value);
+        free(s->name);
+    }
 }
 
-const struct draft_section *draft_section(const struct draft *d, const char *name)
+struct draft_section *draft_section(const struct draft *d, const struct config_section *section)
 {
-    for (size_t i = 0; i < d->n_sections; i++)
-        if (d->sections[i]->name == NULL && strcmp(d->sections[i]->section->name, name) == 0)
-            return d->sections[i];
-    return NULL;
+    struct draft_section *s = d->first;
+    while (s != NULL && (s->section != section || s->name != NULL))
+        s = s->next;
+    return s;
 }
 
-int draft_refuse(const struct draft *d, const struct draft_section *s, const struct option *row, int code,
-                 const char *why, struct err *e)
+/* Returns the index of the row, or -1. */
+static int row_index(const struct config_section *section, const char *key)
 {
-    const struct setting *at = NULL;
-    if (s != NULL && row != NULL && row >= s->rows && row < s->rows + s->n_rows)
-        at = &s->settings[row - s->rows];
-    bool is_given = at != NULL && at->value != NULL;
-    const char *name_gap = s != NULL && s->name != NULL ? " " : "", *name = *name_gap != '\0' ? s->name : "";
-    const char *section = s != NULL     ? s->section->name
-                          : row != NULL ? row->section
-                                        : "",
-               *key = row != NULL ? row->key : "";
-    if (is_given && at->line == 0)
-        return err_set(e, code, "-o %s%s%s.%s: %s", section, name_gap, name, key, why);
-    unsigned line = is_given ? at->line : s != NULL ? s->line : 0;
+    for (size_t i = 0; i < section->n_rows; i++)
+        if (strcmp(section->rows[i].key, key) == 0)
+            return (int)i;
+    return -1;
+}
+
+const char *draft_value(const struct draft_section *s, const char *key)
+{
+    int i = row_index(s->section, key);
+    must(i >= 0);
+    return s->settings[i].value;
+}
+
+int draft_error(const struct draft_section *s, const char *key, struct err *e, const char *fmt, ...)
+{
+    char why[ERR_TEXT_MAX];
+    va_list args;
+    va_start(args, fmt);
+    vsnprintf(why, sizeof(why), fmt, args);
+    va_end(args);
+    const char *section = s->section->name, *gap = s->name != NULL ? " " : "", *name = s->name != NULL ? s->name : "";
+    bool is_given = key != NULL && draft_value(s, key) != NULL;
+    unsigned line = is_given ? s->settings[row_index(s->section, key)].line : s->line;
+    if (is_given && line == 0)
+        return err_set(e, ERR_BADARG, "-o %s%s%s.%s: %s", section, gap, name, key, why);
     if (line == 0)
-        return err_set(e, code, "[%s%s%s] %s: %s", section, name_gap, name, key, why);
-    if (row == NULL)
-        return err_set(e, code, "%s:%u: %s", d->label, line, why);
-    return err_set(e, code, "%s:%u: [%s%s%s] %s: %s", d->label, line, section, name_gap, name, key, why);
+        return err_set(e, ERR_BADARG, "[%s%s%s] %s: %s", section, gap, name, key != NULL ? key : "", why);
+    if (key == NULL)
+        return err_set(e, ERR_BADARG, "%s:%u: %s", s->draft->label, line, why);
+    return err_set(e, ERR_BADARG, "%s:%u: [%s%s%s] %s: %s", s->draft->label, line, section, gap, name, key, why);
 }
 
 /* ── sections ── */
 
-static int unknown_section(const char *word, struct err *e)
+static const struct config_section *section_find(const struct config_schema *schema, const char *word, struct err *e)
 {
     struct nearest near;
     nearest_init(&near, word);
-    for (const struct section *s = section_table; s->name != NULL; s++)
-        nearest_offer(&near, s->name);
+    for (size_t i = 0; i < schema->n_sections; i++) {
+        if (strcmp(schema->sections[i]->name, word) == 0)
+            return schema->sections[i];
+        nearest_offer(&near, schema->sections[i]->name);
+    }
     const char *best = nearest_best(&near);
-    return best != NULL ? err_set(e, ERR_BADARG, "unknown section [%.40s]; did you mean [%s]?", word, best)
-                        : err_set(e, ERR_BADARG, "unknown section [%.40s]", word);
+    err_set(e, ERR_BADARG, best != NULL ? "unknown section [%.40s]; did you mean [%s]?" : "unknown section [%.40s]",
+            word, best);
+    return NULL;
 }
 
-/* Of a script or a notifier. */
-static int word_check(const char *name, size_t max, const char *whose, struct err *e)
+static int section_name_check(const struct config_section *s, const char *name, struct err *e)
 {
-    size_t len = strspn(name, "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_.");
-    if (name[len] == '\0' && len <= max)
-        return 0;
-    return err_set(e, ERR_BADARG, "\"%.70s\" should be %s name: 1 to %zu letters, digits, '-', '_' and '.'", name,
-                   whose, max);
-}
-
-static int section_name_check(const struct section *s, const char *name, struct err *e)
-{
-    if (s->takes_name == SECTION_NAME_NONE && name[0] != '\0')
+    if (s->check_name == NULL && name[0] != '\0')
         return err_set(e, ERR_BADARG, "[%s] takes no name, \"%.40s\" is too much", s->name, name);
-    if (s->takes_name == SECTION_NAME_MUST && name[0] == '\0')
-        return err_set(e, ERR_BADARG, "[%s] needs a name, as [%s %s]", s->name, s->name,
-                       s->sample_name != NULL ? s->sample_name : "NAME");
-    if (s->kind == SECTION_SERVICE)
-        return service_name_check(name, e);
-    if (s->kind == SECTION_REGION)
-        return region_name_check(name, e);
-    if (s->kind == SECTION_SCRIPT)
-        return word_check(name, CHECK_SCRIPT_NAME_MAX, "a script's", e);
-    if (s->kind == SECTION_NOTIFY)
-        return word_check(name, CONFIG_NOTIFY_NAME_MAX, "a notifier's", e);
-    struct dns_name domain;
-    return s->kind == SECTION_FORWARD && name[0] != '\0' ? dns_name_parse(name, &domain, e) : 0;
+    if (s->sample_name != NULL && name[0] == '\0')
+        return err_set(e, ERR_BADARG, "[%s] needs a name, as [%s %s]", s->name, s->name, s->sample_name);
+    return name[0] != '\0' ? s->check_name(name, e) : 0;
 }
 
-static bool is_same_name(const struct section *s, const char *a, const char *b)
+static bool is_same_name(const struct config_section *s, const char *a, const char *b)
 {
-    if (s->kind != SECTION_SERVICE && s->kind != SECTION_REGION)
-        return strcmp(a, b) == 0;
-    char fold_a[REGION_NAME_MAX + 1], fold_b[REGION_NAME_MAX + 1]; /* no name of a service is longer */
-    return strcmp(label_fold(a, fold_a), label_fold(b, fold_b)) == 0;
+    char fold_a[REGION_NAME_MAX + 1], fold_b[REGION_NAME_MAX + 1]; /* service names are no longer than this */
+    return (s->folds_name ? strcmp(label_fold(a, fold_a), label_fold(b, fold_b)) : strcmp(a, b)) == 0;
 }
 
-static int section_new(struct draft *d, const struct section *section, const char *name, unsigned line,
+/* Finds the section or appends it. Returns its position in the draft, or ERR_NOMEM. */
+static int section_get(struct draft *d, const struct config_section *section, const char *name, unsigned line,
                        struct draft_section **out)
 {
-    if (d->n_sections == d->cap_sections) {
-        size_t cap = d->cap_sections == 0 ? 16 : 2 * d->cap_sections;
-        struct draft_section **grown = realloc(d->sections, cap * sizeof(*grown));
-        if (grown == NULL)
-            return ERR_NOMEM;
-        d->sections = grown;
-        d->cap_sections = cap;
-    }
-    struct draft_section *s = calloc(1, sizeof(*s));
+    struct draft_section **link = &d->first, *s;
+    int position = 0;
+    for (; (*out = s = *link) != NULL; link = &s->next, position++)
+        if (s->section == section && is_same_name(section, s->name != NULL ? s->name : "", name))
+            return position;
+    *out = *link = s = calloc(1, sizeof(*s) + section->n_rows * sizeof(s->settings[0]));
     if (s == NULL)
         return ERR_NOMEM;
-    s->section = section;
-    s->line = line;
-    if (name[0] != '\0' && (s->name = strdup(name)) == NULL) {
-        free(s);
-        return ERR_NOMEM;
-    }
-    for (const struct option *row = option_table; row->section != NULL; row++) {
-        if (strcmp(row->section, section->name) == 0) {
-            s->rows = s->rows != NULL ? s->rows : row;
-            s->n_rows++;
-        }
-    }
-    must(s->n_rows <= DRAFT_ROWS_MAX);
-    d->sections[d->n_sections++] = s;
-    *out = s;
-    return 0;
+    *s = (struct draft_section){.section = section, .draft = d, .line = line};
+    return name[0] != '\0' && (s->name = strdup(name)) == NULL ? ERR_NOMEM : position;
 }
 
 /* `heading` is what stands between the brackets: "dns", "service web". Opens the section or finds it again. */
@@ -168,22 +137,14 @@ static int section_open(struct draft *d, const char *heading, unsigned line, str
     size_t len = strcspn(heading, " \t");
     snprintf(word, sizeof(word), "%.*s", (int)(len < sizeof(word) ? len : sizeof(word) - 1), heading);
     const char *name = heading + len + strspn(heading + len, " \t");
-    const struct section *section = section_find(word);
-    if (section == NULL)
-        return unknown_section(word, e);
-    int rc = section_name_check(section, name, e);
+    const struct config_section *section = section_find(d->schema, word, e);
+    int rc = section != NULL ? section_name_check(section, name, e) : ERR_BADARG;
     if (rc != 0)
         return rc;
-    for (size_t i = 0; i < d->n_sections; i++) {
-        struct draft_section *s = d->sections[i];
-        if (s->section == section && is_same_name(section, s->name != NULL ? s->name : "", name)) {
-            *out = s;
-            return 0;
-        }
-    }
-    if (d->n_sections == CONFIG_SECTIONS_MAX)
+    int position = section_get(d, section, name, line, out);
+    if (position == CONFIG_SECTIONS_MAX)
         return err_set(e, ERR_BADARG, "too many sections: at most %d", CONFIG_SECTIONS_MAX);
-    return section_new(d, section, name, line, out);
+    return position < 0 ? position : 0;
 }
 
 /* ── keys ── */
@@ -192,15 +153,16 @@ static int unknown_key(const struct draft_section *s, const char *key, struct er
 {
     struct nearest near;
     nearest_init(&near, key);
-    for (size_t i = 0; i < s->n_rows; i++)
-        nearest_offer(&near, s->rows[i].key);
+    for (size_t i = 0; i < s->section->n_rows; i++)
+        nearest_offer(&near, s->section->rows[i].key);
     if (nearest_best(&near) != NULL)
         return err_set(e, ERR_BADARG, "unknown key \"%.40s\" in [%s]; did you mean \"%s\"?", key, s->section->name,
                        nearest_best(&near));
-    for (const struct option *row = option_table; row->section != NULL; row++) {
-        if (strcmp(row->key, key) == 0)
+    for (size_t i = 0; i < s->draft->schema->n_sections; i++) {
+        const struct config_section *other = s->draft->schema->sections[i];
+        if (row_index(other, key) >= 0)
             return err_set(e, ERR_BADARG, "unknown key \"%.40s\" in [%s]; it belongs into [%s]", key, s->section->name,
-                           row->section);
+                           other->name);
     }
     return err_set(e, ERR_BADARG, "unknown key \"%.40s\" in [%s]", key, s->section->name);
 }
@@ -208,10 +170,8 @@ static int unknown_key(const struct draft_section *s, const char *key, struct er
 /* Line 0 is an override, which replaces what is there. */
 static int setting_put(struct draft_section *s, const char *key, const char *value, unsigned line, struct err *e)
 {
-    size_t i = 0;
-    while (i < s->n_rows && strcmp(s->rows[i].key, key) != 0)
-        i++;
-    if (i == s->n_rows)
+    int i = row_index(s->section, key);
+    if (i < 0)
         return unknown_key(s, key, e);
     struct setting *at = &s->settings[i];
     if (line != 0 && at->value != NULL)
@@ -228,16 +188,14 @@ static int setting_put(struct draft_section *s, const char *key, const char *val
 /* ── the text ── */
 
 /* Remembers the first failure with its place. */
-static void reading_fail(struct reading *r, int rc, const struct err *why)
+static void reading_fail(struct ini_input *r, int rc, const struct err *why)
 {
-    if (rc == 0 || r->rc != 0)
-        return;
-    r->rc = rc == ERR_NOMEM ? err_set(r->e, rc, "out of memory")
-                            : err_set(r->e, rc, "%s:%u: %s", r->draft->label, r->line, why->text);
+    if (rc != 0 && r->rc == 0)
+        r->rc = err_set(r->e, rc, "%s:%u: %s", r->draft->label, r->line, why->text);
 }
 
 /* "[service web] ; comment", from its bracket on. */
-static int heading_read(struct reading *r, const char *line, size_t len, struct err *e)
+static int heading_read(struct ini_input *r, const char *line, size_t len, struct err *e)
 {
     const char *close = memchr(line, ']', len);
     if (close == NULL)
@@ -270,7 +228,7 @@ static int line_check(const char *line, size_t len, size_t most, struct err *e)
 /* inih's fgets. */
 static char *reader_line(char *out, int cap, void *arg)
 {
-    struct reading *r = arg;
+    struct ini_input *r = arg;
     if (r->rc != 0 || r->at == r->end)
         return NULL;
     r->line++;
@@ -300,7 +258,7 @@ static char *reader_line(char *out, int cap, void *arg)
 /* inih's call for each key; 0 is an error to it. */
 static int reader_key(void *arg, const char *inih_section, const char *key, const char *value)
 {
-    struct reading *r = arg;
+    struct ini_input *r = arg;
     struct err why = {.code = 0};
     int rc;
     if (r->rc != 0)
@@ -315,7 +273,7 @@ static int reader_key(void *arg, const char *inih_section, const char *key, cons
     return rc == 0;
 }
 
-int draft_read(struct draft *d, const char *text, size_t len, struct err *e)
+static int text_read(struct draft *d, const char *text, size_t len, struct err *e)
 {
     /* Debian's inih is configured at run time; these are always the same values, set by the thread that loads. */
     static char comments[] = ";#";
@@ -327,25 +285,35 @@ int draft_read(struct draft *d, const char *text, size_t len, struct err *e)
         text += 3;
         len -= 3;
     }
-    struct reading r = {.draft = d, .e = e, .at = text, .end = text + len};
+    struct ini_input r = {.draft = d, .e = e, .at = text, .end = text + len};
     int line = ini_parse_stream(reader_line, &r, reader_key, &r);
     if (r.rc != 0)
         return r.rc;
     if (line < 0)
-        return err_set(e, ERR_NOMEM, "out of memory");
+        return ERR_NOMEM;
     if (line > 0)
         return err_set(e, ERR_BADARG, "%s:%d: neither a [section] nor \"key = value\" nor a comment", d->label, line);
     return 0;
 }
 
-int draft_override(struct draft *d, const struct config_override *o, struct err *e)
+static int override_read(struct draft *d, const struct config_override *o, struct err *e)
 {
     struct draft_section *s;
     struct err why = {.code = 0};
     int rc = section_open(d, o->section, 0, &s, &why);
     if (rc == 0)
         rc = setting_put(s, o->key, o->value, 0, &why);
-    if (rc == ERR_NOMEM)
-        return err_set(e, rc, "out of memory");
     return rc == 0 ? 0 : err_set(e, rc, "-o %.60s.%.60s: %s", o->section, o->key, why.text);
+}
+
+int draft_read(struct draft *d, const char *text, size_t len, const struct config_source *src, struct err *e)
+{
+    struct draft_section *s;
+    int rc = text_read(d, text, len, e);
+    for (size_t i = 0; rc == 0 && i < src->n_overrides; i++)
+        rc = override_read(d, &src->overrides[i], e);
+    for (size_t i = 0; rc == 0 && i < d->schema->n_sections; i++)
+        if (d->schema->sections[i]->sample_name == NULL && section_get(d, d->schema->sections[i], "", 0, &s) < 0)
+            rc = ERR_NOMEM;
+    return rc;
 }

@@ -1,51 +1,41 @@
-/* A configuration as read: sections, keys and values as text, each with its place. Private to config/.
- *
- * Names are checked here (an unknown section or key, the same key twice); values are the business of load.c, which
- * wants all of [dns] before the first [service NAME] and does not care about their order in the file. */
+/* A draft is the configuration as text: sections, keys and values with their line numbers. Reading it detects unknown
+ * sections, unknown keys and duplicate keys. Values are parsed later, so the order of the sections does not matter. */
 #ifndef CONFIG_INI_H
 #define CONFIG_INI_H
 
-#include <stddef.h>
-
-#include "base/buf.h"
-#include "base/err.h"
 #include "config/config.h"
-#include "config/option.h"
-
-#define DRAFT_ROWS_MAX 32 /* keys of one section */
 
 struct setting {
     char *value;   /* owned; NULL: not given */
-    unsigned line; /* 0: by an override */
+    unsigned line; /* 0: from the command line */
 };
 
 struct draft_section {
-    const struct section *section;
-    const struct option *rows; /* the section's first row; NULL if it takes any key */
-    size_t n_rows;
-    char *name;                              /* of a named section, as written; NULL: none; owned */
-    unsigned line;                           /* where it was first opened; 0: by an override */
-    struct setting settings[DRAFT_ROWS_MAX]; /* in the order of the rows */
+    const struct config_section *section;
+    const struct draft *draft;
+    struct draft_section *next;
+    char *name;                /* as written; owned; NULL: the section is unnamed */
+    unsigned line;             /* of its first heading; 0: it is not in the file */
+    void *values;              /* the struct that the rows fill; belongs to the config */
+    struct setting settings[]; /* one for each row */
 };
 
 struct draft {
-    const char *label;               /* what the text is called in messages: its path; borrowed */
-    struct draft_section **sections; /* owned, each of them too */
-    size_t n_sections, cap_sections;
+    const struct config_schema *schema;
+    const char *label;           /* the name of the file in messages; borrowed */
+    struct draft_section *first; /* an owned list, in file order */
 };
 
-void draft_init(struct draft *d, const char *label);
+/* Reads INI text into a draft that has its schema and label, applies the overrides, and adds the unnamed sections that
+ * neither mentions. Returns 0, ERR_BADARG or ERR_NOMEM. Call draft_fini() in every case. */
+int draft_read(struct draft *d, const char *text, size_t len, const struct config_source *src,
+               struct err *e) MUST_CHECK;
 void draft_fini(struct draft *d);
-/* Reads a text in INI form. ERR_BADARG with place and what would be right, ERR_NOMEM. */
-int draft_read(struct draft *d, const char *text, size_t len, struct err *e) MUST_CHECK;
-/* One value from the command line, in place of the text's. */
-int draft_override(struct draft *d, const struct config_override *o, struct err *e) MUST_CHECK;
-/* The plain section of that name; NULL if it was not opened. */
-const struct draft_section *draft_section(const struct draft *d, const char *name);
-
-/* Puts the place of a value before `why` and returns err_set's code. `s` may be NULL, or not have the key: the place is
- * then the section or the text as a whole. */
-int draft_refuse(const struct draft *d, const struct draft_section *s, const struct option *row, int code,
-                 const char *why, struct err *e);
+/* Returns the unnamed section, or NULL if the section requires a name. */
+struct draft_section *draft_section(const struct draft *d, const struct config_section *section);
+/* Returns the value as written, or NULL if the key is not given. */
+const char *draft_value(const struct draft_section *s, const char *key);
+/* Returns ERR_BADARG with a message that starts with the location of `key`, or of the heading if `key` is NULL. */
+int draft_error(const struct draft_section *s, const char *key, struct err *e, const char *fmt, ...) PRINTF_LIKE(4, 5);
 
 #endif

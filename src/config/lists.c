@@ -3,11 +3,9 @@
  * Lists are comma-separated, blanks around elements do not count. A list is parsed element by element into the fixed
  * array of its field; the first bad element refuses the whole. */
 #include <arpa/inet.h>
-#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
-#include "config/config.h"
 #include "config/option.h"
 
 #define ELEMENT_MAX 1024 /* bytes of one element, NUL included */
@@ -46,7 +44,7 @@ int option_list(const struct option *row, const char *value, void *base, option_
     return 0;
 }
 
-static size_t *list_count(const struct option *row, void *base)
+size_t *option_list_count(const struct option *row, void *base)
 {
     return (size_t *)(void *)((char *)base + row->count_offset);
 }
@@ -148,7 +146,7 @@ static int listen_each(const struct option *row, const char *element, size_t i, 
 
 static int listen_set(const struct option *row, const char *value, void *base, struct err *e)
 {
-    return option_list(row, value, base, listen_each, list_count(row, base), e);
+    return option_list(row, value, base, listen_each, option_list_count(row, base), e);
 }
 
 static bool listen_is_equal(const struct option *row, const void *a, const void *b)
@@ -191,7 +189,7 @@ static int network_each(const struct option *row, const char *element, size_t i,
 
 static int networks_set(const struct option *row, const char *value, void *base, struct err *e)
 {
-    return option_list(row, value, base, network_each, list_count(row, base), e);
+    return option_list(row, value, base, network_each, option_list_count(row, base), e);
 }
 
 static bool networks_is_equal(const struct option *row, const void *a, const void *b)
@@ -212,12 +210,7 @@ static int region_each(const struct option *row, const char *element, size_t i, 
 
 static int regions_set(const struct option *row, const char *value, void *base, struct err *e)
 {
-    return option_list(row, value, base, region_each, list_count(row, base), e);
-}
-
-static bool regions_is_equal(const struct option *row, const void *a, const void *b)
-{
-    return list_is_equal(row, a, b, REGION_NAME_MAX + 1);
+    return option_list(row, value, base, region_each, option_list_count(row, base), e);
 }
 
 /* ── domains ── */
@@ -225,7 +218,6 @@ static bool regions_is_equal(const struct option *row, const void *a, const void
 static int domain_each(const struct option *row, const char *element, size_t i, void *base, struct err *e)
 {
     struct dns_name *name = (struct dns_name *)option_field(row, base) + i;
-    memset(name, 0, sizeof(*name));
     int rc = dns_name_parse(element, name, e);
     if (rc != 0)
         return rc;
@@ -241,7 +233,7 @@ static int domains_set(const struct option *row, const char *value, void *base, 
 {
     if (value[0] == '\0' && row->value[0] != '\0')
         return err_set(e, ERR_BADARG, "at least one domain is needed, as service.local");
-    return option_list(row, value, base, domain_each, list_count(row, base), e);
+    return option_list(row, value, base, domain_each, option_list_count(row, base), e);
 }
 
 static bool domains_is_equal(const struct option *row, const void *a, const void *b)
@@ -265,7 +257,7 @@ static int file_each(const struct option *row, const char *element, size_t i, vo
     return files[i] == NULL ? ERR_NOMEM : 0;
 }
 
-static void files_clear(const struct option *row, void *base)
+void option_texts_clear(const struct option *row, void *base)
 {
     char **files = option_field(row, base);
     for (size_t i = 0; i < CONFIG_LIST_MAX; i++) {
@@ -277,11 +269,10 @@ static void files_clear(const struct option *row, void *base)
 static int files_set(const struct option *row, const char *value, void *base, struct err *e)
 {
     size_t n;
-    files_clear(row, base);
     return option_list(row, value, base, file_each, &n, e);
 }
 
-static bool files_is_equal(const struct option *row, const void *a, const void *b)
+bool option_texts_is_equal(const struct option *row, const void *a, const void *b)
 {
     char *const *x = option_field_const(row, a), *const *y = option_field_const(row, b);
     for (size_t i = 0; i < CONFIG_LIST_MAX; i++)
@@ -294,11 +285,10 @@ static bool files_is_equal(const struct option *row, const void *a, const void *
 
 static bool is_host(const char *host, size_t len)
 {
-    static const char letters[] = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_.";
     uint8_t address[16];
     char v6[INET6_ADDRSTRLEN];
     if (len < 2 || host[0] != '[')
-        return len > 0 && len <= CONFIG_HOST_MAX && strspn(host, letters) >= len;
+        return len > 0 && len <= CONFIG_HOST_MAX && strspn(host, NAME_CHARS) >= len;
     if (host[len - 1] != ']' || len - 2 >= sizeof(v6))
         return false;
     memcpy(v6, host + 1, len - 2);
@@ -317,30 +307,6 @@ int option_host(const char *text, size_t *len, uint16_t *port)
     return 0;
 }
 
-static int host_each(const struct option *row, const char *element, size_t i, void *base, struct err *e)
-{
-    char **hosts = option_field(row, base);
-    size_t len;
-    uint16_t port = (uint16_t)row->min;
-    if (strstr(element, "://") != NULL)
-        return err_set(e, ERR_BADARG, "\"%.60s\" should be host:port alone; tls = yes is what https:// says", element);
-    if (option_host(element, &len, &port) != 0)
-        return err_set(e, ERR_BADARG,
-                       "\"%.60s\" should be host:port, as 10.0.0.5:%u, [2001:db8::5]:%u or etcd-1.example:%u", element,
-                       (unsigned)row->min, (unsigned)row->min, (unsigned)row->min);
-    hosts[i] = malloc(CONFIG_HOST_MAX + sizeof(":65535"));
-    if (hosts[i] == NULL)
-        return ERR_NOMEM;
-    sprintf(hosts[i], "%.*s:%u", (int)len, element, port);
-    return 0;
-}
-
-static int hosts_set(const struct option *row, const char *value, void *base, struct err *e)
-{
-    files_clear(row, base);
-    return option_list(row, value, base, host_each, list_count(row, base), e);
-}
-
 /* ── texts ── */
 
 static int text_each(const struct option *row, const char *element, size_t i, void *base, struct err *e)
@@ -354,8 +320,7 @@ static int text_each(const struct option *row, const char *element, size_t i, vo
 
 static int texts_set(const struct option *row, const char *value, void *base, struct err *e)
 {
-    files_clear(row, base);
-    return option_list(row, value, base, text_each, list_count(row, base), e);
+    return option_list(row, value, base, text_each, option_list_count(row, base), e);
 }
 
 /* ── addresses of the name server, split by family ── */
@@ -374,9 +339,7 @@ static int address_each(const struct option *row, const char *element, size_t i,
 
 static int addresses_set(const struct option *row, const char *value, void *base, struct err *e)
 {
-    struct config *c = base;
     size_t n;
-    c->dns.n_ns_v4 = c->dns.n_ns_v6 = 0;
     return option_list(row, value, base, address_each, &n, e);
 }
 
@@ -388,55 +351,58 @@ static bool addresses_is_equal(const struct option *row, const void *a, const vo
            memcmp(x->dns.ns_v6, y->dns.ns_v6, x->dns.n_ns_v6 * sizeof(x->dns.ns_v6[0])) == 0;
 }
 
-/* ── processors ── */
+/* ── clients ── */
 
-static int cpu_parse(const char *text, size_t len, unsigned *out)
+static int client_each(const struct option *row, const char *element, size_t i, void *base, struct err *e)
 {
-    *out = 0;
-    if (len == 0 || len > 4 || strspn(text, "0123456789") < len)
-        return ERR_BADARG;
-    for (size_t i = 0; i < len; i++)
-        *out = *out * 10 + (unsigned)(text[i] - '0');
-    return *out < CONFIG_CPUS_MAX ? 0 : ERR_BADARG;
-}
-
-static int cpu_add(struct config *c, unsigned cpu, struct err *e)
-{
-    for (size_t k = 0; k < c->server.n_cpus; k++)
-        if (c->server.cpus[k] == cpu)
-            return err_set(e, ERR_BADARG, "processor %u is named twice", cpu);
-    c->server.cpus[c->server.n_cpus++] = (uint16_t)cpu;
-    return 0;
-}
-
-static int cpus_each(const struct option *row, const char *element, size_t i, void *base, struct err *e)
-{
-    size_t low_len = strcspn(element, "-");
-    const char *high_text = element[low_len] == '-' ? element + low_len + 1 : element;
-    unsigned low, high;
-    if (cpu_parse(element, low_len, &low) != 0 || cpu_parse(high_text, strlen(high_text), &high) != 0 || low > high)
-        return err_set(e, ERR_BADARG, "\"%.40s\" should be no, a processor or a range of them, as 0,2-5, up to %d",
-                       element, CONFIG_CPUS_MAX - 1);
-    for (unsigned cpu = low; cpu <= high; cpu++) {
-        int rc = cpu_add(base, cpu, e);
-        if (rc != 0)
-            return rc;
+    struct config_clients *c = option_field(row, base);
+    if (strcmp(element, "local") == 0) {
+        c->has_local = true;
+        return 0;
     }
-    return 0;
+    return option_network(element, &c->networks[c->n++], e);
 }
 
-static int cpus_set(const struct option *row, const char *value, void *base, struct err *e)
+static int clients_set(const struct option *row, const char *value, void *base, struct err *e)
 {
     size_t n;
-    ((struct config *)base)->server.n_cpus = 0;
-    return option_list(row, strcmp(value, "no") == 0 ? "" : value, base, cpus_each, &n, e);
+    return option_list(row, value, base, client_each, &n, e);
 }
 
-static bool cpus_is_equal(const struct option *row, const void *a, const void *b)
+static bool clients_is_equal(const struct option *row, const void *a, const void *b)
 {
-    const struct config *x = a, *y = b;
-    return x->server.n_cpus == y->server.n_cpus &&
-           memcmp(x->server.cpus, y->server.cpus, x->server.n_cpus * sizeof(x->server.cpus[0])) == 0;
+    const struct config_clients *x = option_field_const(row, a), *y = option_field_const(row, b);
+    return x->has_local == y->has_local && x->n == y->n && memcmp(x->networks, y->networks, sizeof(x->networks)) == 0;
+}
+
+/* ── other clusters ── */
+
+int option_domain_parse(const char *text, struct dns_name *out, struct err *e)
+{
+    int rc = dns_name_parse(text, out, e);
+    if (rc == 0)
+        dns_name_fold_exact(out);
+    return rc;
+}
+
+static int cluster_each(const struct option *row, const char *element, size_t i, void *base, struct err *e)
+{
+    struct config_clusters *c = option_field(row, base);
+    if (i == FAILOVER_MAX)
+        return err_set(e, ERR_BADARG, "too many: at most %d clusters are asked", FAILOVER_MAX);
+    return option_domain_parse(element, &c->domains[i], e);
+}
+
+static int clusters_set(const struct option *row, const char *value, void *base, struct err *e)
+{
+    struct config_clusters *c = option_field(row, base);
+    memset(c, 0, sizeof(*c));
+    return option_list(row, value, base, cluster_each, &c->n, e);
+}
+
+static bool clusters_is_equal(const struct option *row, const void *a, const void *b)
+{
+    return memcmp(option_field_const(row, a), option_field_const(row, b), sizeof(struct config_clusters)) == 0;
 }
 
 /* ── a check ── */
@@ -450,25 +416,16 @@ static void check_clear(const struct option *row, void *base)
 
 static int check_set(const struct option *row, const char *value, void *base, struct err *e)
 {
-    check_clear(row, base);
     return value[0] != '\0' ? check_spec_new(value, option_field(row, base), e) : 0;
 }
 
-static bool check_is_equal(const struct option *row, const void *a, const void *b)
-{
-    struct check_spec *const *x = option_field_const(row, a), *const *y = option_field_const(row, b);
-    if (*x == NULL || *y == NULL)
-        return *x == *y;
-    return strcmp((*x)->text, (*y)->text) == 0;
-}
-
-const struct option_type option_cpus = {"processors", cpus_set, cpus_is_equal, NULL};
 const struct option_type option_listen = {"addresses", listen_set, listen_is_equal, NULL};
 const struct option_type option_networks = {"networks", networks_set, networks_is_equal, NULL};
-const struct option_type option_regions = {"regions", regions_set, regions_is_equal, NULL};
+const struct option_type option_regions = {"regions", regions_set, NULL, NULL};
 const struct option_type option_domains = {"domains", domains_set, domains_is_equal, NULL};
-const struct option_type option_files = {"paths", files_set, files_is_equal, files_clear};
-const struct option_type option_hosts = {"hosts", hosts_set, files_is_equal, files_clear};
-const struct option_type option_texts = {"list", texts_set, files_is_equal, files_clear};
+const struct option_type option_files = {"paths", files_set, option_texts_is_equal, option_texts_clear};
+const struct option_type option_texts = {"list", texts_set, option_texts_is_equal, option_texts_clear};
 const struct option_type option_addresses = {"addresses", addresses_set, addresses_is_equal, NULL};
-const struct option_type option_check = {"check", check_set, check_is_equal, check_clear};
+const struct option_type option_check = {"check", check_set, NULL, check_clear};
+const struct option_type option_clusters = {"domains", clusters_set, clusters_is_equal, NULL};
+const struct option_type option_clients = {"networks", clients_set, clients_is_equal, NULL};

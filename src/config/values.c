@@ -2,6 +2,7 @@
  *
  * Every type parses the text of the file into its field, with the bounds of the row. Texts come from a person: each
  * refusal says what would be right. */
+#include <ctype.h>
 #include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -12,20 +13,16 @@
 #include "config/option.h"
 #include "registry/description.h"
 
-#define SIZE_K UINT64_C(1024)
-#define SIZE_M (SIZE_K * SIZE_K)
-#define SIZE_G (SIZE_K * SIZE_M)
-
 /* ── bounds, for people ── */
 
 static const char *size_text(uint64_t bytes, char out[32])
 {
-    if (bytes >= SIZE_G && bytes % SIZE_G == 0)
-        snprintf(out, 32, "%llug", (unsigned long long)(bytes / SIZE_G));
-    else if (bytes >= SIZE_M && bytes % SIZE_M == 0)
-        snprintf(out, 32, "%llum", (unsigned long long)(bytes / SIZE_M));
-    else if (bytes >= SIZE_K && bytes % SIZE_K == 0)
-        snprintf(out, 32, "%lluk", (unsigned long long)(bytes / SIZE_K));
+    if (bytes >= GIB && bytes % GIB == 0)
+        snprintf(out, 32, "%llug", (unsigned long long)(bytes / GIB));
+    else if (bytes >= MIB && bytes % MIB == 0)
+        snprintf(out, 32, "%llum", (unsigned long long)(bytes / MIB));
+    else if (bytes >= KIB && bytes % KIB == 0)
+        snprintf(out, 32, "%lluk", (unsigned long long)(bytes / KIB));
     else
         snprintf(out, 32, "%llu", (unsigned long long)bytes);
     return out;
@@ -127,19 +124,8 @@ static int seconds_set(const struct option *row, const char *value, void *base, 
 
 static uint64_t size_unit(char letter)
 {
-    switch (letter) {
-    case 'k':
-    case 'K':
-        return SIZE_K;
-    case 'm':
-    case 'M':
-        return SIZE_M;
-    case 'g':
-    case 'G':
-        return SIZE_G;
-    default:
-        return 1;
-    }
+    int lower = tolower((unsigned char)letter);
+    return lower == 'k' ? KIB : lower == 'm' ? MIB : lower == 'g' ? GIB : 1;
 }
 
 static int size_parse(const struct option *row, const char *value, uint64_t *out, struct err *e)
@@ -216,17 +202,19 @@ static int choice_set(const struct option *row, const char *value, void *base, s
 
 /* ── texts ── */
 
-static int text_replace(const struct option *row, const char *value, void *base)
+int option_name_check(const char *name, size_t max, const char *kind, struct err *e)
 {
-    char **field = option_field(row, base), *copy = NULL;
-    if (value[0] != '\0') {
-        copy = strdup(value);
-        if (copy == NULL)
-            return ERR_NOMEM;
-    }
-    free(*field);
-    *field = copy;
-    return 0;
+    size_t len = strspn(name, NAME_CHARS);
+    if (name[len] == '\0' && len <= max)
+        return 0;
+    return err_set(e, ERR_BADARG, "\"%.70s\" should be %s name: 1 to %zu letters, digits, '-', '_' and '.'", name, kind,
+                   max);
+}
+
+static int text_copy(const struct option *row, const char *value, void *base)
+{
+    char **field = option_field(row, base);
+    return value[0] != '\0' && (*field = strdup(value)) == NULL ? ERR_NOMEM : 0;
 }
 
 static int text_set(const struct option *row, const char *value, void *base, struct err *e)
@@ -234,7 +222,7 @@ static int text_set(const struct option *row, const char *value, void *base, str
     if (strlen(value) > row->max)
         return err_set(e, ERR_BADARG, "\"%.40s...\" is too long: at most %llu bytes", value,
                        (unsigned long long)row->max);
-    return text_replace(row, value, base);
+    return text_copy(row, value, base);
 }
 
 static int path_set(const struct option *row, const char *value, void *base, struct err *e)
@@ -256,10 +244,10 @@ static int word_set(const struct option *row, const char *value, void *base, str
 {
     unsigned i;
     int rc = option_word_index(row, value, &i, e);
-    return rc == 0 ? text_replace(row, row->words[i], base) : rc;
+    return rc == 0 ? text_copy(row, row->words[i], base) : rc;
 }
 
-static void text_clear(const struct option *row, void *base)
+void option_text_clear(const struct option *row, void *base)
 {
     char **field = option_field(row, base);
     free(*field);
@@ -309,8 +297,8 @@ const struct option_type option_size64 = {"size", size64_set, is_equal_64, NULL}
 const struct option_type option_yesno = {"yes|no", yesno_set, is_equal_bool, NULL};
 const struct option_type option_switch = {"word", switch_set, is_equal_bool, NULL};
 const struct option_type option_choice = {"word", choice_set, is_equal_32, NULL};
-const struct option_type option_word = {"word", word_set, is_equal_text, text_clear};
-const struct option_type option_text = {"text", text_set, is_equal_text, text_clear};
-const struct option_type option_region = {"region", region_set, is_equal_text, text_clear};
-const struct option_type option_address = {"address", address_set, is_equal_text, text_clear};
-const struct option_type option_path = {"path", path_set, is_equal_text, text_clear};
+const struct option_type option_word = {"word", word_set, is_equal_text, option_text_clear};
+const struct option_type option_text = {"text", text_set, is_equal_text, option_text_clear};
+const struct option_type option_region = {"region", region_set, is_equal_text, option_text_clear};
+const struct option_type option_address = {"address", address_set, is_equal_text, option_text_clear};
+const struct option_type option_path = {"path", path_set, is_equal_text, option_text_clear};

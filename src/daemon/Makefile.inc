@@ -8,6 +8,8 @@ libdaemon_a_SOURCES = \
 	src/daemon/join.c \
 	src/daemon/metrics.c \
 	src/daemon/reload.c \
+	src/daemon/schema.c \
+	src/daemon/schema.h \
 	src/daemon/self_check.c \
 	src/daemon/self_check.h \
 	src/daemon/server.c \
@@ -28,7 +30,7 @@ rollcalld_LDADD = libdaemon.a $(IO_LIBS) libdaemon.a $(IO_LIBS)
 
 # `make documents` regenerates the sample configuration and the generated parts of the man pages in the source tree.
 check_PROGRAMS += src/daemon/docgen
-src_daemon_docgen_SOURCES = src/daemon/docgen.c
+src_daemon_docgen_SOURCES = src/daemon/docgen.c src/daemon/schema.c
 src_daemon_docgen_LDADD = $(rollcalld_LDADD)
 
 documents: src/daemon/docgen$(EXEEXT)

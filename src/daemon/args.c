@@ -10,6 +10,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "daemon/schema.h"
+
 struct row {
     const char *name;
     char letter;     /* 0: none */
@@ -169,6 +171,7 @@ int options_parse(int argc, char **argv, struct options *out, struct err *e)
     shorts[n] = '\0';
     memset(out, 0, sizeof(*out));
     out->ready_fd = -1;
+    out->source.schema = &daemon_schema;
     out->source.overrides = out->overrides;
     optind = 1;
     for (int value; (value = getopt_long(argc, argv, shorts, longs, NULL)) != -1;) {

@@ -6,6 +6,7 @@
 #include <unistd.h>
 
 #include "base/log.h"
+#include "notify/options.h"
 #include "sys/privileges.h"
 #include "sys/sandbox.h"
 
@@ -22,9 +23,9 @@ static int drop_privileges(const struct server *s, struct err *e)
 bool server_runs_programs(const struct config *c)
 {
     size_t i = 0;
-    while (i < c->n_notify && !notifier_runs_programs(&c->notify[i]))
+    while (i < notify_config_count(c) && !notifier_runs_programs(&notify_config(c)[i]))
         i++;
-    return c->n_scripts > 0 || i < c->n_notify;
+    return c->n_scripts > 0 || i < notify_config_count(c);
 }
 
 /* A library that makes an unusual call, or a kernel without filters, is no reason to have no name server. */

@@ -7,7 +7,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "config/config.h"
+#include "daemon/schema.h"
 #include "daemon/server.h"
 #include "etcdsync/io/metrics.h"
 #include "http/manual.h"
@@ -30,10 +30,15 @@ static void write_metrics(struct buf *out)
     metrics_write_prometheus_man(metric_tables, out);
 }
 
+static void write_options(struct buf *out)
+{
+    config_write_man(&daemon_schema, out);
+}
+
 static const struct part {
     const char *begin, *end;
     void (*write)(struct buf *out);
-} parts[] = {{".\\\" options begin", ".\\\" options end", config_write_man},
+} parts[] = {{".\\\" options begin", ".\\\" options end", write_options},
              {".\\\" paths begin", ".\\\" paths end", http_write_man},
              {".\\\" metrics begin", ".\\\" metrics end", write_metrics},
              {".\\\" info begin", ".\\\" info end", write_info_fields}};
@@ -82,7 +87,7 @@ int main(int argc, char **argv)
     int status = 2;
     buf_init(&text, 0);
     if (argc == 2 && strcmp(argv[1], "sample") == 0) {
-        config_write_sample(&text);
+        config_write_sample(&daemon_schema, &text);
         status = write_text(&text);
     } else if (argc == 3 && strcmp(argv[1], "man") == 0) {
         FILE *page = fopen(argv[2], "re");

@@ -8,8 +8,13 @@
 #include <string.h>
 
 #include "base/log.h"
+#include "config/io/file.h"
+#include "daemon/schema.h"
+#include "etcd/options.h"
+#include "http/options.h"
 #include "nameserver/worker.h"
 #include "net/tls.h"
+#include "notify/options.h"
 #include "protocol/io/password.h"
 #include "servicefile/io/watch.h"
 #include "sys/exec_table.h"
@@ -91,8 +96,8 @@ static int load_secret(const struct config_notify *c, const char *path, char **o
 static int load_notify_secrets(struct config *c, struct err *e)
 {
     int rc = 0;
-    for (size_t i = 0; rc == 0 && i < c->n_notify; i++) {
-        struct config_notify *n = &c->notify[i];
+    for (size_t i = 0; rc == 0 && i < notify_config_count(c); i++) {
+        struct config_notify *n = (struct config_notify *)config_values(c, &notify_section)->items + i;
         rc = load_secret(n, n->password_file, &n->password, e);
         if (rc == 0)
             rc = load_secret(n, n->secret_file, &n->secret, e);
@@ -104,17 +109,18 @@ static int load_passwords(struct inputs *in, struct err *e)
 {
     const struct config *c = in->config;
     int rc = c->registry.password_file != NULL ? password_load(c->registry.password_file, &in->password, e) : 0;
-    if (rc == 0 && c->etcd.password_file != NULL && config_uses_etcd(c))
-        rc = password_load(c->etcd.password_file, &in->etcd_password, e);
+    if (rc == 0 && etcd_config(c)->password_file != NULL && config_uses_etcd(c))
+        rc = password_load(etcd_config(c)->password_file, &in->etcd_password, e);
     return rc == 0 ? load_notify_secrets(in->config, e) : rc;
 }
 
 /* Certificates are read again when they are used; what is wrong with them now is told now. */
 static int check_certificates(const struct config *c, struct err *e)
 {
-    const struct tls_files files = {.ca = c->etcd.ca_file, .cert = c->etcd.cert_file, .key = c->etcd.key_file};
+    const struct tls_files files = {
+        .ca = etcd_config(c)->ca_file, .cert = etcd_config(c)->cert_file, .key = etcd_config(c)->key_file};
     struct tls *t;
-    int rc = c->etcd.has_tls && config_uses_etcd(c) ? tls_new(&files, &t, e) : ERR_NOTFOUND;
+    int rc = etcd_config(c)->has_tls && config_uses_etcd(c) ? tls_new(&files, &t, e) : ERR_NOTFOUND;
     if (rc == 0)
         tls_free(t);
     return rc == ERR_NOTFOUND ? 0 : rc;
@@ -131,7 +137,7 @@ static int on_service_file(void *arg, const char *name, const char *text, size_t
 /* With a store that nodes share nobody reads service files. Who has some would miss what they say. */
 static int check_service_files(const struct config *c, struct err *e)
 {
-    if (strcmp(c->store.type, "etcd") != 0 || c->registry.services_dir == NULL)
+    if (!config_is_cluster(c) || c->registry.services_dir == NULL)
         return 0;
     int rc = services_dir_read(c->registry.services_dir, on_service_file, e, e);
     return rc == ERR_NOTFOUND ? 0 : rc;
@@ -153,8 +159,8 @@ int inputs_load(const struct config_source *src, struct inputs **out, struct err
         rc = check_certificates(in->config, e);
     if (rc == 0)
         rc = check_service_files(in->config, e);
-    if (rc == 0 && in->config->http.tokens != NULL)
-        rc = load_tokens(in->config->http.tokens, &in->tokens, e);
+    if (rc == 0 && http_config(in->config)->tokens != NULL)
+        rc = load_tokens(http_config(in->config)->tokens, &in->tokens, e);
     if (rc == 0 && in->config->server.user != NULL)
         rc = privileges_check_user(in->config->server.user, e);
     else if (rc == 0)

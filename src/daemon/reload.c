@@ -12,6 +12,8 @@
 #include "base/log.h"
 #include "base/must.h"
 #include "daemon/server.h"
+#include "etcd/options.h"
+#include "health/options.h"
 #include "sys/sd_notify.h"
 
 /* Without ns_address the name servers of a domain are at the addresses that are really listened on. */
@@ -127,7 +129,7 @@ void server_registry_options(const struct server *s, const struct config *c, str
     out->domains = c->dns.domains;
     out->n_domains = c->dns.n_domains;
     out->is_shared = s->store_vtable->is_shared;
-    out->lease_slack_ms = out->is_shared ? s->first->config->etcd.freshness_ms : 0;
+    out->lease_slack_ms = out->is_shared ? etcd_config(s->first->config)->freshness_ms : 0;
 }
 
 /* Policies, sections and reserved names; each step's effects are carried out before the next one. */
@@ -206,7 +208,7 @@ static void apply_limits(struct server *s, const struct inputs *in)
     };
     if (s->workers != NULL)
         configure_workers(s, in);
-    health_set_max_probes(s->health, c->health.max_probes);
+    health_set_max_probes(s->health, health_config(c)->max_probes);
     control_configure(s->control, &limits, &c->registry.options, in->password);
     if (s->httpd != NULL) {
         struct httpd_limits http;

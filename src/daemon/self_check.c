@@ -8,7 +8,9 @@
 #include <stdio.h>
 
 #include "base/clock.h"
+#include "daemon/schema.h"
 #include "daemon/server.h"
+#include "etcd/options.h"
 #include "net/tls.h"
 #include "sys/secret.h"
 
@@ -37,7 +39,7 @@ static void look_at_space(struct server *s)
 {
     struct cluster_member m;
     char why[SUBJECT_MAX] = "";
-    uint64_t scarce = s->first->config->etcd.quota / 100 * CLUSTER_SCARCE_PERCENT;
+    uint64_t scarce = etcd_config(s->first->config)->quota / 100 * CLUSTER_SCARCE_PERCENT;
     for (size_t i = 0; why[0] == '\0' && cluster_member_at(node_cluster(s->node), i, &m); i++) {
         if ((uint64_t)m.db_bytes >= scarce) {
             snprintf(why, sizeof(why), "%s has used %d %% of its quota; at 100 %% it takes no writes: `etcdctl defrag`",
@@ -94,8 +96,8 @@ static void look_at_certificates(struct server *s)
     const struct config *c = s->first->config;
     char *pem;
     size_t len;
-    if (c->etcd.has_tls && config_uses_etcd(c) && c->etcd.cert_file != NULL &&
-        secret_load(c->etcd.cert_file, "cert_file", CERT_MAX, false, &pem, &len, NULL) == 0) {
+    if (etcd_config(c)->has_tls && config_uses_etcd(c) && etcd_config(c)->cert_file != NULL &&
+        secret_load(etcd_config(c)->cert_file, "cert_file", CERT_MAX, false, &pem, &len, NULL) == 0) {
         n->etcd_ends_us = tls_certificate_ends_us(pem);
         secret_free(pem);
     }

@@ -20,6 +20,9 @@
 #include "core/io/log.h"
 #include "etcd/io/client.h"
 #include "etcd/io/open.h"
+#include "etcd/options.h"
+#include "health/options.h"
+#include "http/options.h"
 #include "sys/privileges.h"
 #include "sys/random.h"
 #include "sys/sd_notify.h"
@@ -133,8 +136,9 @@ static void size_up(struct server *s)
     const struct config *c = s->inputs->config;
     unsigned places = c->server.n_cpus > 0 ? (unsigned)c->server.n_cpus : usable_cores();
     s->n_workers = c->server.workers > 0 ? c->server.workers : places;
-    uint64_t wanted = FILES_BESIDE + c->registry.clients + c->http.clients +
-                      (uint64_t)s->n_workers * c->dns.tcp_clients + PROBE_FILES * (uint64_t)c->health.max_probes;
+    uint64_t wanted = FILES_BESIDE + c->registry.clients + http_config(c)->clients +
+                      (uint64_t)s->n_workers * c->dns.tcp_clients +
+                      PROBE_FILES * (uint64_t)health_config(c)->max_probes;
     uint64_t have = privileges_raise_files(wanted + KEPT_PROBES_MAX);
     /* Few servers have all the clients that they allow, so what is short is shared. */
     s->kept_probes = have >= wanted + KEPT_PROBES_MAX || have / 2 > KEPT_PROBES_MAX ? KEPT_PROBES_MAX : have / 2;
@@ -171,7 +175,7 @@ static int make_core(struct server *s)
     if (answers_new(s->n_workers + 1, random_u64(), &s->answers) != 0 ||
         registry_new(&options, &c->dns.policy, revision, random_u64(), now_ms, &s->registry) != 0 ||
         publisher_new(s->answers, s->registry, &s->publisher) != 0 ||
-        health_new(c->health.max_probes, random_u64(), now_ms, &s->health) != 0 ||
+        health_new(health_config(c)->max_probes, random_u64(), now_ms, &s->health) != 0 ||
         residents_new(s->hosts, &s->residents) != 0 || changes_new(c->registry.history, revision, &s->changes) != 0)
         return ERR_NOMEM;
     struct core_parts parts = {
@@ -284,7 +288,7 @@ static int make_services(struct server *s)
 static int make_imports(struct server *s, struct err *e)
 {
     const struct config *c = s->inputs->config;
-    bool is_needed = c->etcd.n_import + c->etcd.n_export > 0;
+    bool is_needed = etcd_config(c)->n_import + etcd_config(c)->n_export > 0;
     int rc = is_needed ? etcd_open(s->loop, s->inputs, random_u64(), &s->etcd, e) : 0;
     const struct imports_parts parts = {.etcd = s->etcd,
                                         .turn = s->turn,
@@ -317,7 +321,7 @@ static int make_parts(struct server *s, struct err *e)
     s->forwarding =
         (struct forwarding){.loop = s->loop, .resolved = s->hosts, .changed = server_configure_workers, .arg = s};
     struct prober_options prober = {.loop = s->loop,
-                                    .ca_file = s->inputs->config->health.ca_file,
+                                    .ca_file = health_config(s->inputs->config)->ca_file,
                                     .max_kept = s->kept_probes,
                                     .seed = random_u64(),
                                     .done = server_probe_done,

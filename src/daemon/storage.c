@@ -17,8 +17,11 @@
 #include "base/io/clock.h"
 #include "base/list.h"
 #include "base/log.h"
+#include "daemon/schema.h"
+#include "etcd/options.h"
 #include "store/io/backends.h"
 #include "store/io/sqlite.h"
+#include "store/options.h"
 #include "sys/mkdir.h"
 #include "sys/random.h"
 
@@ -28,15 +31,15 @@
 static char *store_path(const struct config *c)
 {
     char *path;
-    if (c->store.path != NULL)
-        return strdup(c->store.path);
+    if (store_config(c)->path != NULL)
+        return strdup(store_config(c)->path);
     return asprintf(&path, "%s/registry.db", c->server.state_dir) >= 0 ? path : NULL;
 }
 
 int server_store_find(struct server *s)
 {
     const struct config *c = s->inputs->config;
-    s->store_vtable = strcmp(c->store.type, "etcd") == 0 ? &store_cluster : store_find(c->store.type);
+    s->store_vtable = config_is_cluster(c) ? &store_cluster : store_find(store_config(c)->type);
     if (s->store_vtable->is_shared)
         return 0;
     s->store_path = store_path(c);
@@ -51,8 +54,8 @@ int server_store_find(struct server *s)
 static const char *node_address(const struct server *s, char out[LISTEN_TEXT_MAX])
 {
     const struct config *c = s->inputs->config;
-    return c->etcd.address != NULL ? c->etcd.address
-                                   : listen_text(&s->sockets.registry.at[config_node_listener(c)], out);
+    return etcd_config(c)->address != NULL ? etcd_config(c)->address
+                                           : listen_text(&s->sockets.registry.at[config_node_listener(c)], out);
 }
 
 int server_store_open(struct server *s, struct err *e)

@@ -1,7 +1,9 @@
 noinst_LIBRARIES += libetcd.a
 libetcd_a_SOURCES = \
 	src/etcd/etcd.c \
-	src/etcd/etcd.h
+	src/etcd/etcd.h \
+	src/etcd/options.c \
+	src/etcd/options.h
 
 noinst_LIBRARIES += libetcd_io.a
 libetcd_io_a_SOURCES = \

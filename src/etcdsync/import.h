@@ -14,8 +14,8 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#include "config/config.h"
 #include "etcd/etcd.h"
+#include "etcd/options.h"
 #include "registry/registry.h"
 
 #define IMPORT_KEY_MAX 512         /* bytes; longer ones are skipped */

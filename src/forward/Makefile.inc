@@ -7,6 +7,8 @@ libforward_a_SOURCES = \
 	src/forward/forward.h \
 	src/forward/loop.c \
 	src/forward/metrics.c \
+	src/forward/options.c \
+	src/forward/options.h \
 	src/forward/private.h \
 	src/forward/rename.c \
 	src/forward/rename.h \

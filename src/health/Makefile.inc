@@ -1,6 +1,8 @@
 noinst_LIBRARIES += libhealth.a
 libhealth_a_SOURCES = \
 	src/health/metrics.c \
+	src/health/options.c \
+	src/health/options.h \
 	src/health/scheduler.c \
 	src/health/scheduler.h
 

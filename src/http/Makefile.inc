@@ -32,6 +32,8 @@ libhttp_a_SOURCES = \
 	src/http/list.h \
 	src/http/manual.c \
 	src/http/manual.h \
+	src/http/options.c \
+	src/http/options.h \
 	src/http/origin.c \
 	src/http/origin.h \
 	src/http/page.c \

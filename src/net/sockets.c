@@ -66,8 +66,8 @@ static int open_one(struct socket_list *s, size_t i, const char *user, struct gi
     return listen_open(&s->at[i], SOCK_STREAM, &s->fds[i], e);
 }
 
-static int open_list(const struct config_listen *at, size_t n, const char *user, struct given *given,
-                     struct socket_list *s, struct err *e)
+int sockets_open_list(const struct config_listen *at, size_t n, const char *user, struct given *given,
+                      struct socket_list *s, struct err *e)
 {
     for (size_t i = 0; i < n; i++) {
         s->at[i] = at[i];
@@ -96,11 +96,7 @@ int sockets_open(const struct config *c, unsigned n_workers, struct given *given
     memset(out, 0, sizeof(*out));
     int rc = open_dns(c, n_workers, given, out, e);
     if (rc == 0)
-        rc = open_list(c->registry.listen, c->registry.n_listen, c->server.user, given, &out->registry, e);
-    if (rc == 0)
-        rc = open_list(c->http.listen, c->http.n_listen, c->server.user, given, &out->http, e);
-    if (rc == 0)
-        rc = open_list(c->http.tls_listen, c->http.n_tls_listen, c->server.user, given, &out->http_tls, e);
+        rc = sockets_open_list(c->registry.listen, c->registry.n_listen, c->server.user, given, &out->registry, e);
     if (rc != 0)
         sockets_close(out);
     return rc;

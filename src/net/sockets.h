@@ -30,6 +30,9 @@ struct sockets {
  * a text. */
 int sockets_open(const struct config *c, unsigned n_workers, struct given *given, struct sockets *out,
                  struct err *e) MUST_CHECK;
+/* Adds the listeners of another protocol after sockets_open(). On error the caller calls sockets_close(). */
+int sockets_open_list(const struct config_listen *at, size_t n, const char *user, struct given *given,
+                      struct socket_list *out, struct err *e) MUST_CHECK;
 /* Opens those that are missing beside given ones, since clients are sent to them at once. Before workers start. */
 int sockets_fill(struct sockets *s, struct err *e) MUST_CHECK;
 /* Removes the files of Unix sockets, too, and the folders made for them. */

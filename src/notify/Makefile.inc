@@ -17,6 +17,8 @@ libnotify_a_SOURCES = \
 	src/notify/metrics.c \
 	src/notify/notify.c \
 	src/notify/notify.h \
+	src/notify/options.c \
+	src/notify/options.h \
 	src/notify/private.h \
 	src/notify/silence.c \
 	src/notify/state.c \

@@ -13,8 +13,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "config/config.h"
 #include "notify/alerts.h"
+#include "notify/options.h"
 
 struct notices {
     const struct registry *registry;

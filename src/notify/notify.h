@@ -14,10 +14,10 @@
 #define NOTIFY_NOTIFY_H
 
 #include "base/metrics.h"
-#include "config/config.h"
 #include "core/core.h"
 #include "notify/alert_event.h"
 #include "notify/message.h"
+#include "notify/options.h"
 
 #define NOTIFY_VALUE_MAX 30000
 

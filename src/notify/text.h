@@ -5,8 +5,8 @@
 #ifndef NOTIFY_TEXT_H
 #define NOTIFY_TEXT_H
 
-#include "config/config.h"
 #include "notify/message.h"
+#include "notify/options.h"
 
 #define NOTIFY_SUMMARY_MAX 60 /* with its NUL: a subject of 70 characters */
 

@@ -2,7 +2,9 @@ noinst_LIBRARIES += libstore.a
 libstore_a_SOURCES = \
 	src/store/memory.c \
 	src/store/metrics.c \
-	src/store/metrics.h
+	src/store/metrics.h \
+	src/store/options.c \
+	src/store/options.h
 
 noinst_LIBRARIES += libstore_io.a
 libstore_io_a_SOURCES = \

@@ -6,6 +6,7 @@
 #include <time.h>
 
 #include "base/must.h"
+#include "config/option.h"
 #include "notify/notify.h"
 #include "tests/lib/c/scene.h"
 
@@ -125,7 +126,7 @@ static void run(const struct row *r, const struct config *c)
     must(notices_new(1000, 7, s.scene.registry, &s.notices) == 0 &&
          notify_new(&hooks, s.notices, "node", &s.notify) == 0);
     struct loop_time t = now(&s);
-    notify_configure(s.notify, c->notify, c->n_notify, &t);
+    notify_configure(s.notify, notify_config(c), notify_config_count(c), &t);
     notify_lead(s.notify, true, &t);
     silence(&s, r->silences);
     for (unsigned i = 0; i < r->instances; i++) {
@@ -160,7 +161,9 @@ int main(void)
     static const char text[] = "[notify a]\ntype = syslog\n[notify b]\ntype = syslog\nservices = service-*\n"
                                "[notify c]\ntype = syslog\nseverity = critical\nquiet = 01:00-02:00\n";
     static const struct row rows[] = {{1000, 0}, {1000, 20}, {10000, 0}, {10000, 20}};
-    const struct config_source source = {.path = NULL};
+    static const struct config_section *const sections[] = {&notify_section};
+    static const struct config_schema schema = {.sections = sections, .n_sections = 1};
+    const struct config_source source = {.schema = &schema};
     struct config *c;
     struct err e;
     must(config_parse(text, sizeof(text) - 1, "bench", &source, &c, &e) == 0);

@@ -18,7 +18,7 @@
 #define SESSION_OF   100000
 #define LEASE_MS     30000
 #define AHEAD        16
-#define EXPIRY_SLICE 256 /* as config/load.c has it */
+#define EXPIRY_SLICE 256 /* as config/options.c has it */
 
 static const struct registry_options options = {.lease_default_ms = LEASE_MS,
                                                 .lease_min_ms = 1000,

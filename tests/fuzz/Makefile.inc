@@ -28,7 +28,7 @@ fuzz_programs = \
 tests_fuzz_fuzz_check_spec_SOURCES = tests/fuzz/fuzz_check_spec.c $(fuzz_main)
 tests_fuzz_fuzz_check_spec_LDADD = $(PURE_LIBS) $(FUZZ_ENGINE)
 
-tests_fuzz_fuzz_config_SOURCES = tests/fuzz/fuzz_config.c $(fuzz_main)
+tests_fuzz_fuzz_config_SOURCES = tests/fuzz/fuzz_config.c src/daemon/schema.c $(fuzz_main)
 tests_fuzz_fuzz_config_LDADD = $(PURE_LIBS) $(FUZZ_ENGINE)
 
 tests_fuzz_fuzz_etcd_message_SOURCES = tests/fuzz/fuzz_etcd_message.c $(fuzz_main)

@@ -5,7 +5,7 @@
 #include <string.h>
 
 #include "base/must.h"
-#include "config/config.h"
+#include "daemon/schema.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
@@ -13,7 +13,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     struct err e = {.code = 0};
     struct buf changes;
     buf_init(&changes, 0);
-    int rc = config_parse((const char *)data, size, "fuzz.conf", &(struct config_source){.path = NULL}, &c, &e);
+    int rc =
+        config_parse((const char *)data, size, "fuzz.conf", &(struct config_source){.schema = &daemon_schema}, &c, &e);
     must((rc == 0) == (c != NULL));
     must(rc == 0 || (rc == e.code && e.text[0] != '\0' && strchr(e.text, '\n') == NULL));
     if (rc == 0) {

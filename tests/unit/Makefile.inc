@@ -23,6 +23,7 @@ include tests/unit/cluster/Makefile.inc
 include tests/unit/servicefile/Makefile.inc
 include tests/unit/etcdsync/Makefile.inc
 include tests/unit/http/Makefile.inc
+include tests/unit/daemon/Makefile.inc
 include tests/unit/cli/Makefile.inc
 
 check_PROGRAMS += $(unit_tests)

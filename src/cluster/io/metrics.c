@@ -5,6 +5,7 @@
 
 #include "base/log.h"
 #include "cluster/io/private.h"
+#include "etcd/options.h"
 
 struct cluster_values {
     const struct cluster *cluster;
@@ -77,8 +78,8 @@ void node_collect(const struct node *n, struct metric_sink *sink)
     v.error = v.status.failing;
     v.revision = (uint64_t)v.status.etcd_revision;
     v.lag = (uint64_t)v.status.lag;
-    v.quota = n->config->etcd.quota;
-    v.compact_s = n->config->etcd.compact_ms / 1000;
+    v.quota = etcd_config(n->config)->quota;
+    v.compact_s = etcd_config(n->config)->compact_ms / 1000;
     for (struct cluster_node node; cluster_node_at(n->cluster, v.nodes, &node); v.nodes++)
         v.live_nodes += node.is_live;
     for (struct cluster_member member; cluster_member_at(n->cluster, v.members, &member);)

@@ -23,6 +23,7 @@
 #include "cluster/io/private.h"
 #include "daemon/inputs.h"
 #include "etcd/io/open.h"
+#include "etcd/options.h"
 #include "sys/sd_notify.h"
 
 #define TELL_MS  5000       /* between two lines of a start that waits */
@@ -53,7 +54,7 @@ static const char *token_of(void *arg, const char *name)
 
 static void set_names(struct node *n, const struct node_parts *parts)
 {
-    const char *given = parts->inputs->config->etcd.node;
+    const char *given = etcd_config(parts->inputs->config)->node;
     snprintf(n->address, sizeof(n->address), "%s", parts->address);
     if (given != NULL)
         snprintf(n->name, sizeof(n->name), "%s", given);
@@ -65,13 +66,13 @@ static int make_cluster(struct node *n, const struct node_parts *parts, struct e
 {
     const struct config *c = parts->inputs->config;
     const struct cluster_options o = {
-        .prefix = c->etcd.prefix,
+        .prefix = etcd_config(c)->prefix,
         .node = n->name,
         .address = n->address,
-        .session_ms = c->etcd.session_s * 1000,
-        .freshness_ms = c->etcd.freshness_ms,
-        .stale_ms = c->etcd.stale_ms,
-        .compact_ms = c->etcd.compact_ms,
+        .session_ms = etcd_config(c)->session_s * 1000,
+        .freshness_ms = etcd_config(c)->freshness_ms,
+        .stale_ms = etcd_config(c)->stale_ms,
+        .compact_ms = etcd_config(c)->compact_ms,
         .uneven = UNEVEN,
         .seed = parts->seed,
     };
@@ -106,8 +107,8 @@ int node_new(const struct node_parts *parts, struct node **out, struct err *e)
         node_free(n);
         return rc;
     }
-    log_event(LOG_LEVEL_INFO, "joining", "node", n->name, "address", n->address, "prefix", n->config->etcd.prefix,
-              NULL);
+    log_event(LOG_LEVEL_INFO, "joining", "node", n->name, "address", n->address, "prefix",
+              etcd_config(n->config)->prefix, NULL);
     *out = n;
     return 0;
 }
@@ -170,7 +171,7 @@ static bool may_be_ready(struct node *n, bool is_stale)
 {
     if (n->copied_ms == 0)
         n->copied_ms = n->time->mono_ms;
-    return !is_stale || n->time->mono_ms - n->copied_ms >= n->config->etcd.freshness_ms;
+    return !is_stale || n->time->mono_ms - n->copied_ms >= etcd_config(n->config)->freshness_ms;
 }
 
 static void set_view(struct node *n, struct answers *answers, enum answers_view view)

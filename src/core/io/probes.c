@@ -2,6 +2,7 @@
 #include "daemon/server.h"
 
 #include "base/log.h"
+#include "health/options.h"
 
 #define PROBE_WARN_MS 10000
 #define PROBE_LATE_MS 1000 /* later than this is told */
@@ -42,8 +43,9 @@ static void warn_of_load(struct server *s, const struct probe_job *job)
     if (job->late_ms > PROBE_LATE_MS && may_warn(s, &s->late_warned_ms)) {
         log_event(LOG_LEVEL_WARN, "probes_late", "late_ms", LOG_NUM((long long)job->late_ms), "running",
                   LOG_NUM((long long)n.running), "waiting", LOG_NUM((long long)n.waiting), "why",
-                  n.running >= s->inputs->config->health.max_probes ? "max_probes run already; many do not answer?"
-                                                                    : "more became due than could be started",
+                  n.running >= health_config(s->inputs->config)->max_probes
+                      ? "max_probes run already; many do not answer?"
+                      : "more became due than could be started",
                   NULL);
     }
     if (n.checks > s->kept_probes && !s->has_warned_kept) {

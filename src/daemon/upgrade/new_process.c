@@ -16,6 +16,7 @@
 #include "base/log.h"
 #include "daemon/server.h"
 #include "daemon/upgrade/handover.h"
+#include "http/options.h"
 #include "sys/privileges.h"
 #include "sys/sd_notify.h"
 
@@ -125,12 +126,20 @@ static void relieve(struct predecessor *p)
 
 int server_open_sockets(struct server *s, bool replaces, struct err *e)
 {
+    const struct config *c = s->inputs->config;
+    const struct config_http *http = http_config(c);
     struct given given = {.n = 0};
     int rc = given_by_manager(&given);
     if (rc == 0 && replaces)
         rc = find(&s->predecessor, s->inputs->config, &given, e);
     if (rc == 0)
-        rc = sockets_open(s->inputs->config, s->n_workers, &given, &s->sockets, e);
+        rc = sockets_open(c, s->n_workers, &given, &s->sockets, e);
+    if (rc == 0)
+        rc = sockets_open_list(http->listen, http->n_listen, c->server.user, &given, &s->sockets.http, e);
+    if (rc == 0)
+        rc = sockets_open_list(http->tls_listen, http->n_tls_listen, c->server.user, &given, &s->sockets.http_tls, e);
+    if (rc != 0)
+        sockets_close(&s->sockets);
     given_close(&given);
     return rc;
 }

@@ -9,6 +9,7 @@
 
 #include "base/log.h"
 #include "cluster/io/module.h"
+#include "etcd/options.h"
 
 #define OUTLIVE_S 60 /* a restart, or the election of another leader, is no news to those who read */
 
@@ -38,10 +39,11 @@ static int make_export(struct exports *x, const struct imports_parts *parts)
 {
     const struct config *c = parts->inputs->config;
     const struct export_sink sink = {.arg = x, .tell = on_tell, .wake = on_wake};
-    uint32_t outlive_s = 2 * c->etcd.session_s; /* another leader comes when this one's session is over */
+    uint32_t outlive_s = 2 * etcd_config(c)->session_s; /* another leader comes when this one's session is over */
     struct export_options o = {.ttl_s = outlive_s > OUTLIVE_S ? outlive_s : OUTLIVE_S, .seed = parts->seed};
     struct import_source *sources;
-    int rc = import_sources(c->etcd.export, c->etcd.n_export, c->dns.domains, c->dns.n_domains, &sources, &o.n_sources);
+    int rc = import_sources(etcd_config(c)->export, etcd_config(c)->n_export, c->dns.domains, c->dns.n_domains,
+                            &sources, &o.n_sources);
     if (rc == 0) {
         o.sources = sources;
         rc = export_new(&o, &sink, parts->registry, parts->etcd, &x->export);
@@ -53,7 +55,7 @@ static int make_export(struct exports *x, const struct imports_parts *parts)
 int exports_new(const struct imports_parts *parts, struct exports **out)
 {
     *out = NULL;
-    if (parts->inputs->config->etcd.n_export == 0)
+    if (etcd_config(parts->inputs->config)->n_export == 0)
         return 0;
     struct exports *x = calloc(1, sizeof(*x));
     if (x == NULL)

@@ -9,6 +9,7 @@
 #include <string.h>
 
 #include "base/log.h"
+#include "etcd/options.h"
 
 #define PATIENCE_MS 5000 /* of a start */
 
@@ -84,7 +85,8 @@ static int make_import(struct imports *m)
                                      .wake = on_wake};
     struct import_options o = {.limits = c->registry.options.limits, .seed = m->parts.seed};
     struct import_source *sources;
-    int rc = import_sources(c->etcd.import, c->etcd.n_import, c->dns.domains, c->dns.n_domains, &sources, &o.n_sources);
+    int rc = import_sources(etcd_config(c)->import, etcd_config(c)->n_import, c->dns.domains, c->dns.n_domains,
+                            &sources, &o.n_sources);
     for (size_t i = 0; rc == 0 && i < o.n_sources; i++)
         sources[i].is_marked = is_shared;
     if (rc == 0) {
@@ -98,7 +100,7 @@ static int make_import(struct imports *m)
 int imports_new(const struct imports_parts *parts, struct imports **out)
 {
     *out = NULL;
-    if (parts->inputs->config->etcd.n_import == 0)
+    if (etcd_config(parts->inputs->config)->n_import == 0)
         return 0;
     struct imports *m = calloc(1, sizeof(*m));
     if (m == NULL)

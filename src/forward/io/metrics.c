@@ -8,6 +8,7 @@
 #include "base/log.h"
 #include "daemon/server.h"
 #include "dns/proto.h"
+#include "forward/options.h"
 
 #define LOOK_S     1.0
 #define LOOKS      3 /* that find all upstreams failing before it is told */
@@ -58,7 +59,7 @@ void server_forward_collect(const struct server *s, struct metric_sink *sink)
         struct forward_health h = health(s, i);
         v.upstreams[i] = (struct upstream_values){text_of(&s->forwarding.servers[i], addresses[i]), state_of(&h), h};
     }
-    const struct config_forward *c = &s->inputs->config->forward;
+    const struct config_forward *c = forward_config(s->inputs->config);
     struct buf files;
     buf_init(&files, 0);
     for (size_t i = 0; i < c->n_upstreams; i++)

@@ -8,6 +8,7 @@
 
 #include "base/io/clock.h"
 #include "base/log.h"
+#include "forward/options.h"
 #include "net/netconf.h"
 
 #define LOOK_S      2.0
@@ -219,18 +220,18 @@ void forwarding_options(const struct forwarding *f, const struct config *c, cons
 {
     struct gathering g = {.forwarding = f, .sockets = sockets, .o = &out->forward};
     memset(&out->forward, 0, sizeof(out->forward));
-    if (c->forward.n_upstreams > 0)
-        add_route(&g, &c->forward, 0);
-    for (size_t i = 0; i < c->n_forward_domains; i++)
-        add_route(&g, &c->forward_domains[i], (uint32_t)i + 1);
-    choose_for_names(&g, &c->forward, names);
-    out->forward.timeout_ms = c->forward.timeout_ms;
-    out->forward.tries = c->forward.tries;
-    out->forward.has_random_case = c->forward.has_random_case;
-    out->forward.cache_bytes = c->forward.cache;
-    out->forward.stale_ms = c->forward.serve_stale_ms;
+    if (forward_config(c)->n_upstreams > 0)
+        add_route(&g, forward_config(c), 0);
+    for (size_t i = 0; i < forward_config(c)->n_domains; i++)
+        add_route(&g, &forward_config(c)->domains[i], (uint32_t)i + 1);
+    choose_for_names(&g, forward_config(c), names);
+    out->forward.timeout_ms = forward_config(c)->timeout_ms;
+    out->forward.tries = forward_config(c)->tries;
+    out->forward.has_random_case = forward_config(c)->has_random_case;
+    out->forward.cache_bytes = forward_config(c)->cache;
+    out->forward.stale_ms = forward_config(c)->serve_stale_ms;
     out->outside.is_forwarding = out->forward.table.n_routes > 0;
-    forwarding_clients(&c->forward.allow, &out->outside.allow);
+    forwarding_clients(&forward_config(c)->allow, &out->outside.allow);
 }
 
 /* ── files and names that change ── */
@@ -297,10 +298,10 @@ static void watch_section(struct forwarding *f, const struct config_forward *sec
 void forwarding_watch(struct forwarding *f, const struct config *c)
 {
     forwarding_stop(f);
-    watch_section(f, &c->forward);
-    for (size_t i = 0; i < c->n_forward_domains; i++)
-        watch_section(f, &c->forward_domains[i]);
-    if (has_only_hosts(&c->forward))
+    watch_section(f, forward_config(c));
+    for (size_t i = 0; i < forward_config(c)->n_domains; i++)
+        watch_section(f, &forward_config(c)->domains[i]);
+    if (has_only_hosts(forward_config(c)))
         watch_file(f, SYSTEM_FILE); /* for the names of hosts */
     f->networks = host_networks_digest();
     ev_timer_init(&f->look, on_look, LOOK_S, LOOK_S);

@@ -11,6 +11,7 @@
 
 #include "base/log.h"
 #include "daemon/server.h"
+#include "http/options.h"
 #include "net/netconf.h"
 #include "net/tls.h"
 #include "sys/random.h"
@@ -37,24 +38,24 @@ int server_http_secrets(struct server *s, struct err *e)
 {
     const struct config *c = s->inputs->config;
     size_t len;
-    if (c->http.n_tls_listen == 0)
+    if (http_config(c)->n_tls_listen == 0)
         return 0;
     struct http_secrets *secrets = s->http_secrets = calloc(1, sizeof(*secrets));
     if (secrets == NULL)
         return ERR_NOMEM;
-    s->http_certificate = host_file_digest(c->http.tls_cert);
-    int rc = secret_load(c->http.tls_cert, "tls_cert", PEM_MAX, false, &secrets->certificate, &len, e);
+    s->http_certificate = host_file_digest(http_config(c)->tls_cert);
+    int rc = secret_load(http_config(c)->tls_cert, "tls_cert", PEM_MAX, false, &secrets->certificate, &len, e);
     if (rc == 0)
-        rc = secret_load(c->http.tls_key, "tls_key", PEM_MAX, true, &secrets->key, &len, e);
-    if (rc == 0 && c->http.tls_client_ca != NULL)
-        rc = secret_load(c->http.tls_client_ca, "tls_client_ca", PEM_MAX, false, &secrets->client_ca, &len, e);
+        rc = secret_load(http_config(c)->tls_key, "tls_key", PEM_MAX, true, &secrets->key, &len, e);
+    if (rc == 0 && http_config(c)->tls_client_ca != NULL)
+        rc = secret_load(http_config(c)->tls_client_ca, "tls_client_ca", PEM_MAX, false, &secrets->client_ca, &len, e);
     return rc;
 }
 
 /* Whoever renews certificates reloads then. The key may be root's alone, so a reload cannot take the new ones. */
 void server_http_look(const struct server *s)
 {
-    uint64_t now = s->http_certificate != 0 ? host_file_digest(s->first->config->http.tls_cert) : 0;
+    uint64_t now = s->http_certificate != 0 ? host_file_digest(http_config(s->first->config)->tls_cert) : 0;
     if (now != 0 && now != s->http_certificate) {
         log_event(LOG_LEVEL_WARN, "restart_needed", "options", "http.tls_cert", "why",
                   "the file has changed, and a reload does not read it: restart, or use rollcalld --replace", NULL);
@@ -64,11 +65,11 @@ void server_http_look(const struct server *s)
 void server_http_limits(const struct config *c, struct httpd_limits *out)
 {
     *out = (struct httpd_limits){
-        .clients = c->http.clients,
-        .clients_per_address = c->http.clients_per_address,
-        .body_max = c->http.body_max,
-        .idle_ms = c->http.idle_ms,
-        .names = {{c->dns.domains, c->dns.n_domains}, {c->http.names, c->http.n_names}},
+        .clients = http_config(c)->clients,
+        .clients_per_address = http_config(c)->clients_per_address,
+        .body_max = http_config(c)->body_max,
+        .idle_ms = http_config(c)->idle_ms,
+        .names = {{c->dns.domains, c->dns.n_domains}, {http_config(c)->names, http_config(c)->n_names}},
     };
 }
 

@@ -90,7 +90,7 @@ void notifying_free(struct server *s)
 
 void notifying_configure(struct server *s, const struct config *c)
 {
-    notify_configure(s->notifying.notify, c->notify, c->n_notify, turn_time(s->turn));
+    notify_configure(s->notifying.notify, notify_config(c), notify_config_count(c), turn_time(s->turn));
 }
 
 /* ── what was kept ── */

@@ -12,9 +12,9 @@
 #include <ev.h>
 
 #include "base/err.h"
-#include "config/config.h"
 #include "net/tls.h"
 #include "notify/message.h"
+#include "notify/options.h"
 
 struct notifier;
 

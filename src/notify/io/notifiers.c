@@ -101,28 +101,28 @@ static int make(struct notifiers *n, const struct config_notify *c, struct notif
 
 int notifiers_configure(struct notifiers *n, const struct config *c, struct err *e)
 {
-    struct notifier **next = calloc(c->n_notify + 1, sizeof(struct notifier *)), **old;
+    struct notifier **next = calloc(notify_config_count(c) + 1, sizeof(struct notifier *)), **old;
     int rc = next != NULL ? 0 : err_set(e, ERR_NOMEM, "%s", err_meaning(ERR_NOMEM));
-    for (size_t i = 0; rc == 0 && i < c->n_notify; i++) {
-        old = find(n, c->notify[i].name);
-        if (old == NULL || !notifier_is_same(&c->notify[i], notifier_config(*old)))
-            rc = make(n, &c->notify[i], &next[i], e);
+    for (size_t i = 0; rc == 0 && i < notify_config_count(c); i++) {
+        old = find(n, notify_config(c)[i].name);
+        if (old == NULL || !notifier_is_same(&notify_config(c)[i], notifier_config(*old)))
+            rc = make(n, &notify_config(c)[i], &next[i], e);
     }
     if (rc != 0) {
-        free_all(next, next != NULL ? c->n_notify : 0);
+        free_all(next, next != NULL ? notify_config_count(c) : 0);
         return rc;
     }
-    for (size_t i = 0; i < c->n_notify; i++) {
+    for (size_t i = 0; i < notify_config_count(c); i++) {
         if (next[i] == NULL) {
-            old = find(n, c->notify[i].name);
+            old = find(n, notify_config(c)[i].name);
             next[i] = *old;
             *old = NULL;
-            notifier_reconfigure(next[i], &c->notify[i]);
+            notifier_reconfigure(next[i], &notify_config(c)[i]);
         }
     }
     free_all(n->all, n->n);
     n->all = next;
-    n->n = c->n_notify;
+    n->n = notify_config_count(c);
     return 0;
 }
 

@@ -108,11 +108,10 @@ static int load_cluster(const struct config *c, const struct dns_name *cluster, 
 
 static int load_clusters(const struct config *c, struct names *n, struct err *e)
 {
-    n->clusters = calloc(c->n_forward_domains + 1, sizeof(*n->clusters));
+    n->clusters = calloc(c->n_clusters + 1, sizeof(*n->clusters));
     int rc = n->clusters != NULL ? 0 : no_memory(e);
-    for (size_t i = 0; i < c->n_forward_domains && rc == 0; i++)
-        if (c->forward_domains[i].is_cluster)
-            rc = load_cluster(c, &c->forward_domains[i].domain, n, e);
+    for (size_t i = 0; i < c->n_clusters && rc == 0; i++)
+        rc = load_cluster(c, c->clusters[i], n, e);
     for (size_t i = 0; i < n->n_clusters && rc == 0; i++) {
         char part[DNS_NAME_TEXT_MAX];
         relative_text(&n->clusters[i], &n->domains[domain_with(c, &n->clusters[i], n)].apex, part);

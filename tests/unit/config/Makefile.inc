@@ -1,17 +1,16 @@
 unit_tests += \
 	tests/unit/config/test_documents \
-	tests/unit/config/test_etcd \
 	tests/unit/config/test_memory \
 	tests/unit/config/test_options \
 	tests/unit/config/test_rules \
 	tests/unit/config/test_text
 
-config_try = tests/unit/config/config_try.c tests/unit/config/config_try.h
+config_try = tests/unit/config/config_try.c tests/unit/config/config_try.h src/daemon/schema.c
 
 tests_unit_config_test_documents_SOURCES = tests/unit/config/test_documents.c $(source_file) $(config_try)
-tests_unit_config_test_etcd_SOURCES = tests/unit/config/test_etcd.c $(config_try)
-tests_unit_config_test_memory_SOURCES = tests/unit/config/test_memory.c $(heap)
+tests_unit_config_test_memory_SOURCES = tests/unit/config/test_memory.c src/daemon/schema.c $(heap)
 tests_unit_config_test_memory_LDFLAGS = $(WRAP_HEAP)
 tests_unit_config_test_options_SOURCES = tests/unit/config/test_options.c $(config_try)
 tests_unit_config_test_rules_SOURCES = tests/unit/config/test_rules.c $(config_try)
 tests_unit_config_test_text_SOURCES = tests/unit/config/test_text.c $(config_try)
+tests_unit_config_test_text_LDADD = libconfig_io.a $(LDADD)

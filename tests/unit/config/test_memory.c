@@ -9,10 +9,14 @@
 #include <string.h>
 
 #include "config/config.h"
+#include "daemon/schema.h"
 #include "tests/lib/c/heap.h"
 
 static const char text[] = "[server]\nuser = a\nid = b\n"
                            "[dns]\nzone_file = /a, /b\ndomain = a, b\n"
+                           "[etcd]\nendpoints = a, b\n"
+                           "[notify n]\ntype = mail\nto = a, b\n"
+                           "[forward x.a]\nupstreams = 10.0.0.1\n"
                            "[http]\nlisten = 127.0.0.1:1\n"
                            "[service web]\ncheck = script:s\nttl = 7\n"
                            "[service api]\norder = fixed\n"
@@ -22,7 +26,7 @@ static int load(struct config **c, struct err *e)
 {
     static const struct config_override overrides[] = {
         {"dns", "ttl", "9"}, {"service web", "ttl", "8"}, {"server", "id", "c"}};
-    const struct config_source src = {.overrides = overrides, .n_overrides = 3};
+    const struct config_source src = {.schema = &daemon_schema, .overrides = overrides, .n_overrides = 3};
     return config_parse(text, sizeof(text) - 1, "t.conf", &src, c, e);
 }
 

@@ -9,6 +9,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "daemon/schema.h"
 #include "tests/unit/config/config_try.h"
 
 static void assert_listen(const char *text, bool is_v6, const char *address, uint16_t port)
@@ -123,7 +124,8 @@ static void domains(void **state)
     config_free(config_good(text));
     snprintf(text, sizeof(text), "[dns]\ndomain = %s.%s\n", label, label);
     struct err e;
-    assert_int_equal(config_parse(text, strlen(text), "t", &(struct config_source){.path = NULL}, &c, &e), ERR_BADARG);
+    assert_int_equal(config_parse(text, strlen(text), "t", &(struct config_source){.schema = &daemon_schema}, &c, &e),
+                     ERR_BADARG);
     assert_non_null(strstr(e.text, "is too long: a domain has at most 120 bytes"));
 }
 
@@ -190,23 +192,11 @@ static void leases_are_ordered(void **state)
                "t.conf:2: [registry] lease_min: 1h is more than lease_max, which is 30m");
 }
 
-static void holds_are_ordered(void **state)
-{
-    config_bad("[health]\nflap_hold = 20m\n",
-               "t.conf:2: [health] flap_hold: 20m is more than flap_hold_max, which is 10m");
-    config_free(config_good("[health]\nflap_hold = 10m\n"));
-}
-
 static void ttls_are_ordered(void **state)
 {
     config_bad("[dns]\nttl = 2s\nttl_min = 3s\n", "t.conf:2: [dns] ttl: is below ttl_min, which is 3s");
     config_bad("[dns]\nttl_min = 3s\n[service a]\n[service b]\nttl = 2s\n",
                "t.conf:5: [service b] ttl: is below ttl_min, which is 3s");
-}
-
-static void other_stores_are_refused(void **state)
-{
-    config_bad("[store]\ntype = disk\n", "t.conf:2: [store] type: \"disk\" should be one of memory|sqlite|etcd");
 }
 
 static void a_check_that_names_a_script_needs_it(void **state)
@@ -240,120 +230,6 @@ static void regions_are_known_and_have_networks_of_their_own(void **state)
     config_bad(text, "t.conf:65: there are too many regions: at most 64");
 }
 
-static void notifiers_have_what_their_type_needs(void **state)
-{
-    static const struct {
-        int line;
-        const char *keys, *message;
-    } cases[] = {
-        {1, "group = 1s", "[notify x] type: it must be given: mail, webhook, exec or syslog"},
-        {1, "type = mail", "[notify x] to: mail needs somebody who gets it, as ops@example.com"},
-        {1, "type = webhook", "[notify x] url: a webhook needs its address, as https://hooks.example.com/rollcall"},
-        {1, "type = exec", "[notify x] command: exec needs a program, as /usr/local/bin/page-somebody"},
-        {4, "type = mail\nto = root\nserver = /a",
-         "[notify x] server: of mail it is a host, as smtp.example.com:587, and of syslog a socket, as /dev/log"},
-        {5, "type = mail\nto = root\nserver = a\ncommand = /c",
-         "[notify x] command: server is there, too; which of them takes the mail?"},
-        {4, "type = webhook\nurl = http://a\nuser = a",
-         "[notify x] user: it needs its password, or better password_file"},
-        {3, "type = exec\nto = root\ncommand = /c", "[notify x] to: it belongs to type = mail"},
-        {3, "type = syslog\npassword_file = /p\npassword = p", "[notify x] password_file: password is there, too"},
-        {3, "type = syslog\nsecret_file = /p\nsecret = p", "[notify x] secret_file: secret is there, too"},
-    };
-    char text[200], message[200];
-    for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
-        snprintf(text, sizeof(text), "[notify x]\n%s\n", cases[i].keys);
-        snprintf(message, sizeof(message), "t.conf:%d: %s", cases[i].line, cases[i].message);
-        config_bad(text, message);
-    }
-    struct config *c =
-        config_good("[notify a]\ntype = syslog\nevents = empty, back\nservices = web, db-*\nquiet = 22:00-07:30\n"
-                    "[notify b]\ntype = mail\nto = root\nserver = smtps://[::1]:465\n");
-    assert_int_equal(c->n_notify, 2);
-    assert_int_equal(c->notify[0].events, 1 << 5 | 1 << 6);
-    assert_string_equal(c->notify[0].services[1], "db-*");
-    assert_int_equal(c->notify[0].quiet.to, 7 * 60 + 30);
-    assert_string_equal(c->notify[1].name, "b");
-    assert_int_equal(c->notify[1].events, UINT32_MAX);
-    config_free(c);
-}
-
-static void upstreams_are_addresses_hosts_or_files(void **state)
-{
-    struct config *c =
-        config_good("[forward]\nupstreams = 192.0.2.1, 2001:db8::1, [::1]:5353, 127.0.0.1:54, /run/r, "
-                    "dns.example, Dns-2:54\n"
-                    "allow = local, 10.0.0.0/8\n"
-                    "[forward Corp.Example.]\nupstreams = 10.0.0.1\n[forward x.corp.example]\nupstreams = no\n");
-    const struct config_upstream *u = c->forward.upstreams;
-    assert_int_equal(c->forward.n_upstreams, 7);
-    assert_true(!u[0].is_v6 && u[0].port == 53 && u[0].address[3] == 1);
-    assert_true(u[1].is_v6 && u[1].port == 53 && u[1].address[15] == 1);
-    assert_true(u[2].is_v6 && u[2].port == 5353);
-    assert_true(!u[3].is_v6 && u[3].port == 54);
-    assert_string_equal(u[4].file, "/run/r");
-    assert_true(strcmp(u[5].host, "dns.example") == 0 && u[5].port == 53);
-    assert_true(strcmp(u[6].host, "Dns-2") == 0 && u[6].port == 54);
-    assert_true(c->forward.allow.has_local && c->forward.allow.n == 1);
-    assert_int_equal(c->n_forward_domains, 2);
-    assert_memory_equal(c->forward_domains[0].domain.wire, "\4corp\7example", 14);
-    assert_int_equal(c->forward_domains[1].n_upstreams, 0);
-    config_free(c);
-    config_bad(
-        "[forward]\nupstreams = 192.0.2\n",
-        "t.conf:2: [forward] upstreams: \"192.0.2\" should be an address or a host, as 192.0.2.53, 192.0.2.53:5353, "
-        "[2001:db8::53]:5353 or dns.example.com, or the path of a file like /etc/resolv.conf");
-    config_bad("[forward]\nallow =\n",
-               "t.conf:2: [forward] allow: somebody must be allowed, as local; to forward nothing set upstreams = no");
-}
-
-static void a_domain_is_forwarded_by_one_section_and_is_not_ours(void **state)
-{
-    config_bad("[forward corp.example]\n", "t.conf:1: a domain needs upstreams, as upstreams = 10.0.0.1");
-    config_bad("[forward corp.example]\nupstreams = 10.0.0.1\ntries = 2\n",
-               "t.conf:3: [forward corp.example] tries: holds for all domains: it belongs into [forward]");
-    config_bad("[forward a.example]\nupstreams = 10.0.0.1\n[forward A.example.]\nupstreams = 10.0.0.1\n",
-               "t.conf:3: this domain has a section already");
-    config_bad("[forward Service.local]\nupstreams = 10.0.0.1\n",
-               "t.conf:1: service.local. is answered here; only a domain below it can be another cluster's");
-    static const char one_domain[] = "t.conf:1: a domain is expected, as [forward corp.example]: all names below it "
-                                     "are meant. Names of addresses are below 168.192.in-addr.arpa, and the like";
-    config_bad("[forward *.corp.lan]\nupstreams = 10.0.0.1\n", one_domain);
-    config_bad("[forward 192.168.0.0/16]\nupstreams = 10.0.0.1\n", one_domain);
-    config_bad("[forward]\nupstreams = none\n",
-               "t.conf:2: [forward] upstreams: \"none\": servers are expected, or no: then nothing is forwarded");
-    config_bad("[forward a..b]\n", "t.conf:1: name 'a..b': there is an empty label");
-    config_free(config_good("[forward local]\nupstreams = 10.0.0.1\n"));
-}
-
-static void clusters_have_sections_and_services_name_them(void **state)
-{
-#define DC(n) "[forward dc" #n ".service.local]\nupstreams = 10." #n ".0.53\n"
-    static const char why[] = "each of these needs a section inside a domain of [dns], as [forward dc2.service.local]";
-    char text[256];
-    struct config *c = config_good(DC(2) "as = Service.local\n" DC(
-        3) "[dns]\nfailover = DC3.service.local, dc2.service.local.\n"
-           "[service web]\nfailover = dc2.service.local\n[service db]\nfailover =\n[service x]\nttl = 7\n");
-    assert_memory_equal(c->forward_domains[0].as.wire, "\7service\5local", 15);
-    assert_true(c->forward_domains[0].is_cluster);
-    assert_memory_equal(c->dns.policy.failover, "\2\1\0\0", 4);
-    assert_memory_equal(c->services[0].policy.failover, "\1\0\0\0", 4);
-    assert_memory_equal(c->services[1].policy.failover, "\0\0\0\0", 4);
-    assert_memory_equal(c->services[2].policy.failover, "\2\1\0\0", 4);
-    config_free(c);
-    snprintf(text, sizeof(text), "t.conf:2: [dns] failover: %s", why);
-    config_bad("[dns]\nfailover = dc2.service.local\n", text);
-    snprintf(text, sizeof(text), "t.conf:4: [service web] failover: %s", why);
-    config_bad("[forward corp.example]\nupstreams = 10.0.0.1\n[service web]\nfailover = corp.example\n", text);
-    config_bad("[service web]\nfailover = a,b,c,d,e\n",
-               "t.conf:2: [service web] failover: too many: at most 4 clusters are asked");
-    config_bad("[forward]\nas = service.local\n",
-               "t.conf:2: [forward] as: belongs into a section like [forward dc2.service.local]");
-    config_bad(DC(2) "as = .\n",
-               "t.conf:3: [forward dc2.service.local] as: \".\" should be a domain, as service.local");
-#undef DC
-}
-
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -366,15 +242,9 @@ int main(void)
         cmocka_unit_test(ns_addresses_of_both_families),
         cmocka_unit_test(a_listener_beyond_loopback_needs_a_password),
         cmocka_unit_test(scripts_and_the_server_have_one_user_or_root),
-        cmocka_unit_test(holds_are_ordered),
         cmocka_unit_test(regions_are_known_and_have_networks_of_their_own),
-        cmocka_unit_test(notifiers_have_what_their_type_needs),
-        cmocka_unit_test(upstreams_are_addresses_hosts_or_files),
-        cmocka_unit_test(a_domain_is_forwarded_by_one_section_and_is_not_ours),
-        cmocka_unit_test(clusters_have_sections_and_services_name_them),
         cmocka_unit_test(leases_are_ordered),
         cmocka_unit_test(ttls_are_ordered),
-        cmocka_unit_test(other_stores_are_refused),
         cmocka_unit_test(a_check_that_names_a_script_needs_it),
     };
     return cmocka_run_group_tests_name("config rules", tests, NULL, NULL);

@@ -9,6 +9,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "config/io/file.h"
+#include "daemon/schema.h"
 #include "tests/unit/config/config_try.h"
 
 static void assert_id(const char *text, const char *id)
@@ -113,7 +115,8 @@ static void a_service_name_of_62_bytes_arrives_whole(void **state)
     config_free(c);
     struct err e;
     snprintf(text, sizeof(text), "[service %sa]\n", name);
-    assert_int_equal(config_parse(text, strlen(text), "t", &(struct config_source){.path = NULL}, &c, &e), ERR_BADARG);
+    assert_int_equal(config_parse(text, strlen(text), "t", &(struct config_source){.schema = &daemon_schema}, &c, &e),
+                     ERR_BADARG);
 }
 
 static void a_long_line_is_kept_whole_or_refused(void **state)
@@ -143,7 +146,7 @@ static void control_bytes_are_refused(void **state)
     struct config *c = NULL;
     struct err e;
     const char text[] = "[server]\nid = a\0b\n";
-    int rc = config_parse(text, sizeof(text) - 1, "t.conf", &(struct config_source){.path = NULL}, &c, &e);
+    int rc = config_parse(text, sizeof(text) - 1, "t.conf", &(struct config_source){.schema = &daemon_schema}, &c, &e);
     assert_int_equal(rc, ERR_BADARG);
     assert_string_equal(e.text, "t.conf:2: byte 7 of the line is a control character");
 }
@@ -184,7 +187,7 @@ static void files_are_read_and_missing_ones_named(void **state)
 {
     struct config *c = NULL;
     struct err e;
-    struct config_source src = {.path = "/nonexistent/rollcalld.conf"};
+    struct config_source src = {.schema = &daemon_schema, .path = "/nonexistent/rollcalld.conf"};
     assert_int_equal(config_load(&src, &c, &e), ERR_IO);
     assert_string_equal(e.text, "cannot open /nonexistent/rollcalld.conf: No such file or directory");
     src.path = "/";

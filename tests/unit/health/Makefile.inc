@@ -1,4 +1,5 @@
 unit_tests += \
+	tests/unit/health/test_options \
 	tests/unit/health/test_probe_grpc \
 	tests/unit/health/test_probe_net \
 	tests/unit/health/test_probe_script \
@@ -15,3 +16,4 @@ tests_unit_health_test_probe_script_LDADD = $(IO_LIBS) $(CMOCKA_LIBS)
 tests_unit_health_test_probe_script_LDFLAGS = $(WRAP_HEAP)
 tests_unit_health_test_scheduler_SOURCES = tests/unit/health/test_scheduler.c $(heap)
 tests_unit_health_test_scheduler_LDFLAGS = $(WRAP_HEAP)
+tests_unit_health_test_options_SOURCES = tests/unit/health/test_options.c $(config_try)

@@ -3,6 +3,7 @@ unit_tests += \
 	tests/unit/notify/test_history \
 	tests/unit/notify/test_notifier \
 	tests/unit/notify/test_notify \
+	tests/unit/notify/test_options \
 	tests/unit/notify/test_state \
 	tests/unit/notify/test_text
 
@@ -19,3 +20,4 @@ tests_unit_notify_test_notify_SOURCES = tests/unit/notify/test_notify.c $(notify
 tests_unit_notify_test_notify_LDFLAGS = $(WRAP_HEAP)
 tests_unit_notify_test_state_SOURCES = tests/unit/notify/test_state.c $(notify_world)
 tests_unit_notify_test_state_LDFLAGS = $(WRAP_HEAP)
+tests_unit_notify_test_options_SOURCES = tests/unit/notify/test_options.c $(config_try)

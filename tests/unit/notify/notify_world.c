@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "base/must.h"
+#include "config/option.h"
 #include "tests/lib/c/heap.h"
 
 #define STEP_MS   100
@@ -152,7 +153,7 @@ static void make_node(struct notify_world *w, struct notify_node *node)
     must(notices_new(100, 7, w->scene.registry, &node->notices) == 0);
     snprintf(node->name, sizeof(node->name), "n%d", (int)(node - w->nodes));
     must(notify_new(&hooks, node->notices, node->name, &node->notify) == 0);
-    notify_configure(node->notify, w->config->notify, w->config->n_notify, &t);
+    notify_configure(node->notify, notify_config(w->config), notify_config_count(w->config), &t);
 }
 
 static void free_node(struct notify_node *node)
@@ -163,7 +164,9 @@ static void free_node(struct notify_node *node)
 
 static struct config *parse(const char *text)
 {
-    static const struct config_source source = {.path = NULL};
+    static const struct config_section *const sections[] = {&notify_section};
+    static const struct config_schema schema = {.sections = sections, .n_sections = 1};
+    static const struct config_source source = {.schema = &schema};
     struct config *c;
     struct err e;
     if (config_parse(text, strlen(text), "t.conf", &source, &c, &e) != 0) {
@@ -205,7 +208,7 @@ void notify_reload(struct notify_world *w, const char *config)
     struct loop_time t = notify_now(w);
     struct config *next = parse(config);
     for (size_t i = 0; i < w->n_nodes; i++)
-        notify_configure(w->nodes[i].notify, next->notify, next->n_notify, &t);
+        notify_configure(w->nodes[i].notify, notify_config(next), notify_config_count(next), &t);
     config_free(w->config);
     w->config = next;
 }

@@ -1,4 +1,4 @@
-/* What a node of a cluster needs, and what does not go together. */
+/* The options of [etcd] and their validation. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -6,6 +6,7 @@
 
 #include <cmocka.h>
 
+#include "etcd/options.h"
 #include "tests/unit/config/config_try.h"
 
 #define ETCD "[store]\ntype = etcd\n[etcd]\n"
@@ -21,8 +22,8 @@ static void the_defaults_need_an_address_alone(void **state)
     config_bad(ETCD, "t.conf:3: [etcd] address: " NO_ADDRESS);
     struct config *c = config_good(HERE ETCD);
     assert_int_equal(config_node_listener(c), 0);
-    assert_string_equal(c->etcd.endpoints[0], "127.0.0.1:2379");
-    assert_int_equal(c->etcd.session_s, 6);
+    assert_string_equal(etcd_config(c)->endpoints[0], "127.0.0.1:2379");
+    assert_int_equal(etcd_config(c)->session_s, 6);
     config_free(c);
     c = config_good_dev(ETCD);
     assert_int_equal(config_node_listener(c), 0);
@@ -134,6 +135,31 @@ static void exports_have_keys_of_their_own(void **state)
                "t.conf:7: [etcd] export: the keys below prefix are the cluster's own");
 }
 
+static void etcd_options_match_the_specification(void **state)
+{
+    static const struct option_spec specs[] = {
+        {"endpoints", "127.0.0.1:2379", NULL, "etcd-1", "[2001:db8::5],e:65535", "e:0", "http://e:2379", "10.0.0.5",
+         FIXED},
+        {"prefix", "/rollcall/", NULL, "/", NULL, NULL, NULL, "/a/", FIXED},
+        {"node", "", NULL, "a", NULL, NULL, NULL, "a", FIXED},
+        {"address", "", NULL, "10.0.0.5:5380", NULL, NULL, NULL, "10.0.0.5:5380", FIXED},
+        {"session", "6s", NULL, "2s", "1h", "1999ms", "61m", "10s", FIXED},
+        {"freshness", "2s", NULL, "300ms", "1h", "299ms", "61m", "1s", FIXED},
+        {"stale", "10s", NULL, "0", "1d", "-1", "25h", "1m", FIXED},
+        {"compact", "1h", NULL, "0", "30d", "-1", "31d", "5m", FIXED},
+        {"quota", "2g", NULL, "1m", "1024g", "1023k", "1025g", "8G", FIXED},
+        {"tls", "no", NULL, "no", "yes", "", "perhaps", "yes", FIXED},
+        {"ca_file", "", NULL, "/c", NULL, NULL, "c", "/c", FIXED},
+        {"cert_file", "", NULL, "/c", NULL, NULL, "c", "/c", FIXED},
+        {"key_file", "", NULL, "/c", NULL, NULL, "c", "/c", FIXED},
+        {"user", "", NULL, "a", NULL, NULL, NULL, "a", FIXED},
+        {"password_file", "", NULL, "/p", NULL, NULL, NULL, "/p", FIXED},
+        {"import", "", NULL, "plain:/svc", NULL, NULL, "svc", "skydns:/skydns", FIXED},
+        {"export", "", NULL, "plain:/svc", NULL, NULL, "svc", "skydns:/skydns", FIXED},
+    };
+    config_check_section(&etcd_section, OPTIONS(specs), NULL);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -147,6 +173,7 @@ int main(void)
         cmocka_unit_test(what_is_imported_has_no_lease),
         cmocka_unit_test(imports_have_a_form),
         cmocka_unit_test(exports_have_keys_of_their_own),
+        cmocka_unit_test(etcd_options_match_the_specification),
     };
-    return cmocka_run_group_tests(tests, NULL, NULL);
+    return cmocka_run_group_tests_name("etcd options", tests, NULL, NULL);
 }

@@ -1,0 +1,48 @@
+#include "config.h" /* WITH_ETCD, WITH_HTTP */
+
+#include "daemon/schema.h"
+
+#include <string.h>
+
+#include "config/option.h"
+#include "etcd/options.h"
+#include "forward/options.h"
+#include "health/options.h"
+#include "http/options.h"
+#include "notify/options.h"
+#include "store/options.h"
+
+static const struct config_section *const sections[] = {
+    &server_section, &dns_section,  &forward_section, &registry_section, &http_section,   &health_section,
+    &store_section,  &etcd_section, &service_section, &region_section,   &script_section, &notify_section,
+};
+
+static const struct config_requirement requirements[] = {
+    {SCHEMA_HTTP, "--without-http", &http_section, NULL, NULL},
+    {SCHEMA_ETCD, "--without-etcd", &etcd_section, NULL, NULL},
+    {SCHEMA_ETCD, "--without-etcd", &store_section, "type", "etcd"},
+};
+
+bool config_is_cluster(const struct config *c)
+{
+    return strcmp(store_config(c)->type, "etcd") == 0;
+}
+
+bool config_uses_etcd(const struct config *c)
+{
+    return config_is_cluster(c) || etcd_config(c)->n_import > 0 || etcd_config(c)->n_export > 0;
+}
+
+static int verify(const struct draft *d, const struct config *c, struct err *e)
+{
+    return etcd_config_verify(draft_section(d, &etcd_section), c, config_is_cluster(c), e);
+}
+
+const struct config_schema daemon_schema = {
+    .sections = sections,
+    .n_sections = sizeof(sections) / sizeof(sections[0]),
+    .requirements = requirements,
+    .n_requirements = sizeof(requirements) / sizeof(requirements[0]),
+    .missing_parts = (WITH_ETCD ? 0 : SCHEMA_ETCD) | (WITH_HTTP ? 0 : SCHEMA_HTTP),
+    .verify = verify,
+};

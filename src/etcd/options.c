@@ -1,0 +1,301 @@
+#include "etcd/options.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/duration.h"
+#include "config/option.h"
+
+#define AT(field)      .offset = offsetof(struct config_etcd, field)
+#define LIST_AT(field) AT(field), .count_offset = offsetof(struct config_etcd, n_##field)
+#define ETCD_PORT      2379
+#define WHERE_MAX      sizeof(((struct config_import *)NULL)->where)
+
+static const char *const forms[] = {
+    [IMPORT_SKYDNS] = "skydns", [IMPORT_ENDPOINTS] = "endpoints", [IMPORT_PLAIN] = "plain"};
+
+/* "plain:/svc", "plain:=user_service|video_service" */
+static int import_parse(const char *text, struct config_import *out, struct err *e)
+{
+    size_t form = 0, len = strcspn(text, ":");
+    while (form < sizeof(forms) / sizeof(forms[0]) &&
+           (strlen(forms[form]) != len || strncmp(forms[form], text, len) != 0))
+        form++;
+    if (form == sizeof(forms) / sizeof(forms[0]) || text[len] == '\0')
+        return err_set(e, ERR_BADARG,
+                       "\"%.60s\" should be skydns:, endpoints: or plain: with the beginning of the keys behind it, as "
+                       "skydns:/skydns",
+                       text);
+    const char *where = text + len + 1;
+    *out = (struct config_import){.form = (enum config_import_form)form, .is_names = where[0] == '='};
+    if (out->is_names && out->form == IMPORT_SKYDNS)
+        return err_set(e, ERR_BADARG,
+                       "\"%.60s\": SkyDNS has no keys that are names of services alone; skydns:/skydns is expected",
+                       text);
+    where += out->is_names;
+    if (where[0] == '\0' || where[0] == '|' || strlen(where) >= WHERE_MAX || strstr(where, "||") != NULL)
+        return err_set(e, ERR_BADARG, "\"%.60s\": 1 to %zu bytes are expected behind the colon, as %s", text,
+                       WHERE_MAX - 1, out->is_names ? "plain:=user_service|video_service" : "plain:/svc");
+    if (strpbrk(where, out->is_names ? " =/" : " =|") != NULL)
+        return err_set(e, ERR_BADARG,
+                       "\"%.60s\" should be the beginning of keys, as plain:/svc, or names of services that are keys "
+                       "themselves, as plain:=user_service|video_service",
+                       text);
+    strcpy(out->where, where);
+    return 0;
+}
+
+static int import_each(const struct option *row, const char *element, size_t i, void *base, struct err *e)
+{
+    return import_parse(element, (struct config_import *)option_field(row, base) + i, e);
+}
+
+static int imports_set(const struct option *row, const char *value, void *base, struct err *e)
+{
+    return option_list(row, value, base, import_each, option_list_count(row, base), e);
+}
+
+static bool imports_is_equal(const struct option *row, const void *a, const void *b)
+{
+    return memcmp(option_field_const(row, a), option_field_const(row, b),
+                  sizeof(struct config_import) * CONFIG_LIST_MAX) == 0;
+}
+
+static int host_each(const struct option *row, const char *element, size_t i, void *base, struct err *e)
+{
+    char **hosts = option_field(row, base);
+    size_t len;
+    uint16_t port = (uint16_t)row->min;
+    if (strstr(element, "://") != NULL)
+        return err_set(e, ERR_BADARG, "\"%.60s\" should be host:port alone; tls = yes is what https:// says", element);
+    if (option_host(element, &len, &port) != 0)
+        return err_set(e, ERR_BADARG,
+                       "\"%.60s\" should be host:port, as 10.0.0.5:%u, [2001:db8::5]:%u or etcd-1.example:%u", element,
+                       (unsigned)row->min, (unsigned)row->min, (unsigned)row->min);
+    hosts[i] = malloc(CONFIG_HOST_MAX + sizeof(":65535"));
+    if (hosts[i] == NULL)
+        return ERR_NOMEM;
+    sprintf(hosts[i], "%.*s:%u", (int)len, element, port);
+    return 0;
+}
+
+static int hosts_set(const struct option *row, const char *value, void *base, struct err *e)
+{
+    return option_list(row, value, base, host_each, option_list_count(row, base), e);
+}
+
+static const struct option_type option_imports = {"imports", imports_set, imports_is_equal, NULL};
+static const struct option_type option_hosts = {"hosts", hosts_set, option_texts_is_equal, option_texts_clear};
+
+static const struct option options[] = {
+    {"etcd", "endpoints", &option_hosts, LIST_AT(endpoints), .value = "127.0.0.1:2379", .min = ETCD_PORT,
+     .is_fixed = true,
+     .help = "The members of etcd: host:port, or a host alone for port 2379. Name them all: when one does not answer "
+             "another one is asked."},
+    {"etcd", "prefix", &option_text, AT(prefix), .value = "/rollcall/", .max = 200, .is_fixed = true,
+     .help = "What all keys of this cluster begin with. Clusters with other prefixes may share the same etcd."},
+    {"etcd", "node", &option_text, AT(node), .value = "", .max = 200, .sample = "node-1", .is_fixed = true,
+     .help = "The name of this node, unique in the cluster. Without it the host's name. A process that starts under "
+             "the name of another one takes its place, and the other one ends."},
+    {"etcd", "address", &option_text, AT(address), .value = "", .max = 63, .sample = "10.0.0.5:5380", .is_fixed = true,
+     .help = "Where other nodes reach the protocol of this one, address:port. Without it the first address of "
+             "[registry] listen that other machines can reach. It must be given where that listens on all addresses, "
+             "or on loopback only."},
+    {"etcd", "session", &option_seconds, AT(session_s), .value = "6s", .min = 2 * SECOND, .max = HOUR, .is_fixed = true,
+     .help = "How long a node may be silent before others take its instances over. They are answered meanwhile."},
+    {"etcd", "freshness", &option_duration, AT(freshness_ms), .value = "2s", .min = 300 * MS, .max = HOUR,
+     .is_fixed = true,
+     .help = "A node that has not heard for so long what etcd holds acknowledges nothing and ends no lease; its "
+             "clients go to another one. At most half of session."},
+    {"etcd", "stale", &option_duration, AT(stale_ms), .value = "10s", .max = DAY, .is_fixed = true,
+     .help = "After so long the answers carry the Extended DNS Error \"stale answer\"; they are given all the same. "
+             "0: never."},
+    {"etcd", "compact", &option_duration, AT(compact_ms), .value = "1h", .max = 30 * DAY, .is_fixed = true,
+     .help = "etcd keeps all that ever was until somebody compacts it. One of the nodes does so, and leaves this much. "
+             "It concerns the whole etcd, other prefixes included. 0: none does; then let etcd do it by "
+             "--auto-compaction-retention."},
+    {"etcd", "quota", &option_size64, AT(quota), .value = "2g", .min = MIB, .max = 1024 * GIB, .is_fixed = true,
+     .help = "What etcd's members have as --quota-backend-bytes, for the warning that most of it is used."},
+    {"etcd", "tls", &option_yesno, AT(has_tls), .value = "no", .is_fixed = true,
+     .help = "Whether etcd is spoken to by TLS. Its certificates must name the hosts of endpoints."},
+    {"etcd", "ca_file", &option_path, AT(ca_file), .value = "", .max = PATH_BYTES,
+     .sample = "/etc/rollcall/etcd-ca.pem", .is_fixed = true,
+     .help = "PEM file of those who may sign the certificates of etcd, in place of those that the system trusts."},
+    {"etcd", "cert_file", &option_path, AT(cert_file), .value = "", .max = PATH_BYTES,
+     .sample = "/etc/rollcall/etcd-client.pem", .is_fixed = true,
+     .help = "PEM file with the certificate that this node shows to etcd, where that wants one (--client-cert-auth)."},
+    {"etcd", "key_file", &option_path, AT(key_file), .value = "", .max = PATH_BYTES,
+     .sample = "/etc/rollcall/etcd-client.key", .is_fixed = true, .help = "PEM file with the key of cert_file."},
+    {"etcd", "user", &option_text, AT(user), .value = "", .max = 200, .sample = "rollcall", .is_fixed = true,
+     .help = "The user of etcd, where that has authentication switched on. It must be able to read and write below "
+             "prefix."},
+    {"etcd", "password_file", &option_text, AT(password_file), .value = "", .max = PATH_BYTES,
+     .sample = "/etc/rollcall/etcd-password", .is_fixed = true,
+     .help = "A file whose first line is the password of user."},
+    {"etcd", "import", &option_imports, LIST_AT(import), .value = "",
+     .sample = "skydns:/skydns, endpoints:/services, plain:/svc, plain:=user_service|video_service", .is_fixed = true,
+     .help = "Instances that others write to etcd, with any store: the form of their values, and where the keys begin. "
+             "skydns:/skydns is for SkyDNS, CoreDNS and ExternalDNS, endpoints:/services for etcd's own package for "
+             "Go. plain:/svc is for keys like /svc/web or /svc/web/a with values like 10.0.0.5:8080; where programs "
+             "write such values to keys without a prefix, plain:=web|user_service names the keys. An instance is there "
+             "as long as its key, so the key's lease is its lease. Of SkyDNS, NAME and LABEL.NAME are answered below "
+             "each [dns] domain; where names have more labels, a domain for each branch is needed."},
+    {"etcd", "export", &option_imports, LIST_AT(export), .value = "",
+     .sample = "skydns:/skydns, endpoints:/services, plain:/svc", .is_fixed = true,
+     .help = "Where our instances are written to, with any store, for programs that look into etcd: forms and keys are "
+             "those of import. An instance is there while it is answered by DNS. The last part of each key is "
+             "rollcall- and the instance's id; no import reads such keys, and what was imported is not written. The "
+             "keys outlive the server by a minute. In a cluster the leader writes them; servers that are alone need "
+             "keys of their own each if they have the same instances."},
+};
+
+const struct config_section etcd_section = {"etcd", OPTIONS(options), .size = sizeof(struct config_etcd),
+                                            .help = "The cluster: several nodes that share one registry, which etcd "
+                                                    "keeps, with type = etcd in [store]. `import` and "
+                                                    "`export` hold with any store."};
+
+static int verify_names(const struct draft_section *s, const struct config_etcd *o, struct err *e)
+{
+    const char *prefix = o->prefix, *node = o->node;
+    if (prefix == NULL || strspn(prefix, NAME_CHARS "/") < strlen(prefix) || prefix[strlen(prefix) - 1] != '/')
+        return draft_error(s, "prefix", e,
+                           "it should be letters, digits and \"-_./\" with a / at the end, as /rollcall/");
+    if (node != NULL && strspn(node, NAME_CHARS) < strlen(node))
+        return draft_error(s, "node", e, "a node's name has letters, digits, '-', '_' and '.' only");
+    return 0;
+}
+
+static bool is_wildcard(const struct config_listen *l)
+{
+    static const uint8_t zeros[16];
+    return !l->is_unix && memcmp(l->address, zeros, sizeof(zeros)) == 0;
+}
+
+int config_node_listener(const struct config *c)
+{
+    int loopback = -1;
+    for (size_t i = 0; i < c->registry.n_listen; i++) {
+        const struct config_listen *l = &c->registry.listen[i];
+        if (l->is_unix || is_wildcard(l))
+            continue;
+        if (!config_listen_is_local(l))
+            return (int)i;
+        loopback = loopback < 0 ? (int)i : loopback;
+    }
+    return c->is_dev ? loopback : -1;
+}
+
+static int verify_address(const struct draft_section *s, const struct config *c, struct err *e)
+{
+    const struct config_etcd *o = s->values;
+    struct config_listen at;
+    struct err why;
+    if (o->address == NULL && config_node_listener(c) >= 0)
+        return 0;
+    if (o->address == NULL)
+        return draft_error(
+            s, "address", e,
+            "other nodes need it: [registry] listen has no single address that other machines reach. Say "
+            "where this node is, as 10.0.0.5:5380, or 127.0.0.1:5380 if all nodes are on this machine");
+    if (config_listen_parse(o->address, &at, &why) != 0)
+        return draft_error(s, "address", e, "%s", why.text);
+    if (at.is_unix || is_wildcard(&at) || at.port == 0)
+        return draft_error(
+            s, "address", e,
+            "it should be the one address and port at which other nodes reach this one, as 10.0.0.5:5380");
+    return 0;
+}
+
+static int verify_times(const struct draft_section *s, const struct config_etcd *o, struct err *e)
+{
+    char text[DURATION_TEXT_MAX];
+    if (2 * (uint64_t)o->freshness_ms > (uint64_t)o->session_s * 1000) {
+        return draft_error(
+            s, "freshness", e,
+            "it should be at most half of session, which is %us: others take over what a silent node has, and "
+            "that must know before",
+            o->session_s);
+    }
+    if (o->stale_ms != 0 && o->stale_ms < o->freshness_ms) {
+        return draft_error(s, "stale", e, "it should not be shorter than freshness, which is %s",
+                           duration_format(o->freshness_ms, text));
+    }
+    return 0;
+}
+
+static int verify_identity(const struct draft_section *s, const struct config_etcd *o, bool is_cluster, struct err *e)
+{
+    static const char without_tls[] = "it is of no use without tls = yes";
+    if (o->n_endpoints == 0)
+        return draft_error(s, "endpoints", e, "at least one member of etcd is needed, as 127.0.0.1:2379");
+    if (is_cluster && !o->has_tls && o->ca_file != NULL)
+        return draft_error(s, "ca_file", e, without_tls);
+    if (is_cluster && !o->has_tls && o->cert_file != NULL)
+        return draft_error(s, "cert_file", e, without_tls);
+    if (o->cert_file != NULL && o->key_file == NULL)
+        return draft_error(s, "key_file", e, "cert_file needs the file of its key");
+    if (o->key_file != NULL && o->cert_file == NULL)
+        return draft_error(s, "cert_file", e, "key_file is the key of which certificate?");
+    if (o->user != NULL && o->password_file == NULL)
+        return draft_error(s, "password_file", e, "user needs the file of its password");
+    if (o->password_file != NULL && o->user == NULL)
+        return draft_error(s, "user", e, "password_file is the password of whom?");
+    return 0;
+}
+
+/* "/svc/", "/svc" and "/svc/eu" are all at or below "/svc/" */
+static bool is_within(const char *key, size_t key_len, const char *other, size_t len)
+{
+    while (len > 0 && other[len - 1] == '/')
+        len--;
+    return key_len >= len && memcmp(key, other, len) == 0 && (key_len == len || key[len] == '/');
+}
+
+/* Each argument is a key prefix or a list of keys, such as "web|api". */
+static bool has_common(const char *a, const char *b)
+{
+    for (size_t n; *a != '\0'; a += n + (a[n] == '|')) {
+        n = strcspn(a, "|");
+        for (const char *at = b; *at != '\0';) {
+            size_t m = strcspn(at, "|");
+            if (is_within(a, n, at, m) || is_within(at, m, a, n))
+                return true;
+            at += m + (at[m] == '|');
+        }
+    }
+    return false;
+}
+
+/* Two exports of the same key would overwrite each other, and the keys of the cluster are reserved. */
+static int verify_export(const struct draft_section *s, const struct config_etcd *o, bool is_cluster, struct err *e)
+{
+    for (size_t i = 0; i < o->n_export; i++) {
+        const char *where = o->export[i].where;
+        if (is_cluster && is_within(where, strlen(where), o->prefix, strlen(o->prefix)))
+            return draft_error(s, "export", e, "the keys below prefix are the cluster's own");
+        for (size_t k = 0; k < i; k++) {
+            const char *other = o->export[k].where;
+            if (has_common(where, other))
+                return draft_error(s, "export", e, "%.60s and %.60s: each form needs keys of its own", other, where);
+        }
+    }
+    return 0;
+}
+
+int etcd_config_verify(const struct draft_section *s, const struct config *c, bool is_cluster, struct err *e)
+{
+    const struct config_etcd *o = s->values;
+    int rc = is_cluster ? verify_names(s, o, e) : 0;
+    if (rc == 0 && (is_cluster || o->n_import + o->n_export > 0))
+        rc = verify_identity(s, o, is_cluster, e);
+    if (rc == 0)
+        rc = verify_export(s, o, is_cluster, e);
+    if (rc != 0 || !is_cluster)
+        return rc;
+    if (o->n_import > 0 && !c->registry.options.allow_permanent)
+        return draft_error(s, "import", e,
+                           "in a cluster it needs [registry] allow_permanent = yes: it has no lease but its key's");
+    rc = verify_address(s, c, e);
+    return rc == 0 ? verify_times(s, o, e) : rc;
+}

@@ -1,0 +1,45 @@
+/* The [etcd] section. It is compiled with --without-etcd too, so it uses nothing else in this directory. */
+#ifndef ETCD_OPTIONS_H
+#define ETCD_OPTIONS_H
+
+#include "config/config.h"
+
+enum config_import_form { IMPORT_SKYDNS, IMPORT_ENDPOINTS, IMPORT_PLAIN };
+
+struct config_import { /* "skydns:/skydns", "plain:=user_service|video_service" */
+    enum config_import_form form;
+    bool is_names;   /* `where` lists service names, each of which is a key */
+    char where[256]; /* the key prefix */
+};
+
+struct config_etcd {
+    char *endpoints[CONFIG_LIST_MAX]; /* "10.0.0.5:2379", "[2001:db8::5]:2379", "etcd-1.example:2379" */
+    size_t n_endpoints;
+    char *prefix;
+    char *node;    /* NULL: the host's name */
+    char *address; /* "10.0.0.5:5380"; NULL: config_node_listener finds one */
+    uint32_t session_s, freshness_ms, stale_ms, compact_ms;
+    uint64_t quota; /* bytes */
+    bool has_tls;
+    char *ca_file, *cert_file, *key_file;
+    char *user, *password_file;
+    struct config_import import[CONFIG_LIST_MAX];
+    size_t n_import;
+    struct config_import export[CONFIG_LIST_MAX];
+    size_t n_export;
+};
+
+extern const struct config_section etcd_section;
+
+static inline const struct config_etcd *etcd_config(const struct config *c)
+{
+    return config_values(c, &etcd_section)->items;
+}
+
+/* Validates the section. The rules for a node apply only if `is_cluster`, that is, if etcd is the store. ERR_BADARG. */
+int etcd_config_verify(const struct draft_section *s, const struct config *c, bool is_cluster,
+                       struct err *e) MUST_CHECK;
+/* Returns the index of the first [registry] listener that other nodes can reach, or -1. --dev allows loopback. */
+int config_node_listener(const struct config *c);
+
+#endif

@@ -1,0 +1,20 @@
+/* The [health] section. */
+#ifndef HEALTH_OPTIONS_H
+#define HEALTH_OPTIONS_H
+
+#include "config/config.h"
+
+struct config_health {
+    uint32_t max_probes;
+    uint32_t flap_changes, flap_window_ms, flap_hold_ms, flap_hold_max_ms;
+    char *ca_file; /* for TLS checks; NULL: the system's trust store */
+};
+
+extern const struct config_section health_section;
+
+static inline const struct config_health *health_config(const struct config *c)
+{
+    return config_values(c, &health_section)->items;
+}
+
+#endif

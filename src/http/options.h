@@ -1,0 +1,27 @@
+/* The [http] section. It is compiled with --without-http too, so it uses nothing else in this directory. */
+#ifndef HTTP_OPTIONS_H
+#define HTTP_OPTIONS_H
+
+#include "config/config.h"
+
+struct config_http {
+    struct config_listen listen[CONFIG_LIST_MAX], tls_listen[CONFIG_LIST_MAX];
+    size_t n_listen, n_tls_listen;
+    char *tls_cert, *tls_key, *tls_client_ca; /* PEM files; NULL: none */
+    char *tokens;                             /* a file; NULL: access is unrestricted */
+    bool insecure;
+    struct dns_name names[CONFIG_LIST_MAX]; /* host names that are accepted without a token */
+    size_t n_names;
+    uint32_t clients, clients_per_address;
+    uint32_t body_max;
+    uint32_t idle_ms; /* timeout for receiving a complete request */
+};
+
+extern const struct config_section http_section;
+
+static inline const struct config_http *http_config(const struct config *c)
+{
+    return config_values(c, &http_section)->items;
+}
+
+#endif

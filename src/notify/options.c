@@ -1,0 +1,277 @@
+#include "notify/options.h"
+
+#include <stdio.h>
+#include <string.h>
+
+#include "config/option.h"
+
+#define AT(field)      .offset = offsetof(struct config_notify, field)
+#define LIST_AT(field) AT(field), .count_offset = offsetof(struct config_notify, n_##field)
+#define URL_CHARS      "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-._~:/?#[]@!$&'()*+,;=%" /* RFC 3986 */
+#define DAY_MIN        (24 * 60)
+
+const char *const config_event_words[] = {"critical", "expired", "flapping", "passing",  "gone",
+                                          "empty",    "back",    "degraded", "restored", NULL},
+                  *const config_severity_words[] = {"info", "warning", "critical", NULL};
+
+/* ── words of a list, one bit each; none is all ── */
+
+static int word_each(const struct option *row, const char *element, size_t i, void *base, struct err *e)
+{
+    uint32_t *field = option_field(row, base);
+    unsigned word;
+    int rc = option_word_index(row, element, &word, e);
+    if (rc == 0)
+        *field |= UINT32_C(1) << word;
+    return rc;
+}
+
+static int words_set(const struct option *row, const char *value, void *base, struct err *e)
+{
+    size_t n;
+    uint32_t *field = option_field(row, base);
+    *field = value[0] != '\0' ? 0 : UINT32_MAX;
+    return option_list(row, value, base, word_each, &n, e);
+}
+
+/* ── hours of the day ── */
+
+static bool minute_parse(const char *text, uint16_t *out)
+{
+    if (strspn(text, "0123456789") != 2 || text[2] != ':' || strspn(text + 3, "0123456789") != 2)
+        return false;
+    int hour = (text[0] - '0') * 10 + text[1] - '0', minute = (text[3] - '0') * 10 + text[4] - '0';
+    *out = (uint16_t)(hour * 60 + minute);
+    return minute < 60 && *out < DAY_MIN;
+}
+
+static int hours_set(const struct option *row, const char *value, void *base, struct err *e)
+{
+    struct config_hours *hours = option_field(row, base);
+    if (value[0] == '\0')
+        return 0;
+    if (strlen(value) != strlen("22:00-07:00") || value[5] != '-' || !minute_parse(value, &hours->from) ||
+        !minute_parse(value + 6, &hours->to) || hours->from == hours->to)
+        return err_set(e, ERR_BADARG, "\"%.40s\" should be two times of the day, as 22:00-07:00", value);
+    return 0;
+}
+
+/* ── texts with a form ── */
+
+/* A password in it would be shown where hosts are: the section has keys for user and password. */
+static int url_set(const struct option *row, const char *value, void *base, struct err *e)
+{
+    char host[CONFIG_HOST_MAX + sizeof(":65535")];
+    const char *at = strstr(value, "://");
+    size_t len = at != NULL ? strcspn(at + 3, "/?#") : 0;
+    uint16_t port;
+    if (value[0] == '\0')
+        return option_text.set(row, value, base, e);
+    if (strncmp(value, "http://", 7) != 0 && strncmp(value, "https://", 8) != 0)
+        return err_set(e, ERR_BADARG, "\"%.40s\" should begin with http:// or https://", value);
+    (void)snprintf(host, sizeof(host), "%.*s", (int)len, at + 3);
+    if (value[strspn(value, URL_CHARS)] != '\0')
+        return err_set(e, ERR_BADARG, "it has a character that a URL writes as %%XX");
+    if (len >= sizeof(host) || option_host(host, &len, &port) != 0)
+        return err_set(e, ERR_BADARG, "it should go on with host or host:port; a user has a key of its own");
+    return option_text.set(row, value, base, e);
+}
+
+/* "smtp.example.com:587", "smtps://smtp.example.com", "/dev/log" */
+static int server_set(const struct option *row, const char *value, void *base, struct err *e)
+{
+    const char *at = value;
+    size_t len;
+    uint16_t port;
+    if (strncmp(at, "smtp://", 7) == 0)
+        at += 7;
+    else if (strncmp(at, "smtps://", 8) == 0)
+        at += 8;
+    if (at[0] != '\0' && value[0] != '/' && option_host(at, &len, &port) != 0)
+        return err_set(e, ERR_BADARG, "\"%.60s\" should be host:port, as smtp.example.com:587, or smtps://host", value);
+    return option_text.set(row, value, base, e);
+}
+
+/* "ops@example.com", or "root" for a user of this host: nothing that could end a header, or be an option of
+ * sendmail. */
+static int address_check(const char *text, struct err *e)
+{
+    bool is_good = text[0] != '-';
+    for (const char *c = text; *c != '\0'; c++)
+        is_good = is_good && *c > ' ' && *c <= '~' && strchr("<>()[]\\,;:\"", *c) == NULL;
+    return is_good ? 0 : err_set(e, ERR_BADARG, "\"%.60s\" should be a mail address, as ops@example.com", text);
+}
+
+static int mail_set(const struct option *row, const char *value, void *base, struct err *e)
+{
+    int rc = address_check(value, e);
+    return rc == 0 ? option_text.set(row, value, base, e) : rc;
+}
+
+static int mails_set(const struct option *row, const char *value, void *base, struct err *e)
+{
+    int rc = option_texts.set(row, value, base, e);
+    char *const *texts = option_field(row, base);
+    for (size_t i = 0; rc == 0 && i < CONFIG_LIST_MAX && texts[i] != NULL; i++)
+        rc = address_check(texts[i], e);
+    return rc;
+}
+
+static const struct option_type option_words = {"words", words_set, NULL, NULL};
+static const struct option_type option_hours = {"hours", hours_set, NULL, NULL};
+static const struct option_type option_url = {"URL", url_set, NULL, option_text_clear};
+static const struct option_type option_server = {"server", server_set, NULL, option_text_clear};
+static const struct option_type option_mail = {"address", mail_set, NULL, option_text_clear};
+static const struct option_type option_mails = {"addresses", mails_set, NULL, option_texts_clear};
+
+/* ── rules ── */
+
+/* Rejects keys that have no effect with this type, because they usually mean that the type is wrong. */
+static int verify_keys(const struct draft_section *s, enum config_notify_type type, struct err *e)
+{
+    enum {
+        MAIL = 1 << CONFIG_NOTIFY_MAIL,
+        HOOK = 1 << CONFIG_NOTIFY_WEBHOOK,
+        EXEC = 1 << CONFIG_NOTIFY_EXEC,
+        LOG = 1 << CONFIG_NOTIFY_SYSLOG
+    };
+    static const struct {
+        const char *key;
+        int types;
+        const char *names;
+    } uses[] = {
+        {"url", HOOK, "webhook"},
+        {"format", HOOK, "webhook"},
+        {"secret", HOOK, "webhook"},
+        {"secret_file", HOOK, "webhook"},
+        {"to", MAIL, "mail"},
+        {"from", MAIL, "mail"},
+        {"tls", MAIL, "mail"},
+        {"server", MAIL | LOG, "mail, or syslog"},
+        {"command", MAIL | EXEC, "exec, or mail"},
+        {"user", MAIL | HOOK, "mail, or webhook"},
+        {"password", MAIL | HOOK, "mail, or webhook"},
+        {"password_file", MAIL | HOOK, "mail, or webhook"},
+        {"ca_file", MAIL | HOOK, "mail, or webhook"},
+    };
+    for (size_t i = 0; i < sizeof(uses) / sizeof(uses[0]); i++)
+        if ((uses[i].types & 1 << type) == 0 && draft_value(s, uses[i].key) != NULL)
+            return draft_error(s, uses[i].key, e, "it belongs to type = %s", uses[i].names);
+    return 0;
+}
+
+static int finish(const struct draft_section *s, struct config *c, struct err *e)
+{
+    const struct config_notify *n = s->values;
+    if (draft_value(s, "type") == NULL)
+        return draft_error(s, "type", e, "it must be given: mail, webhook, exec or syslog");
+    if (n->type == CONFIG_NOTIFY_MAIL && n->n_to == 0)
+        return draft_error(s, "to", e, "mail needs somebody who gets it, as ops@example.com");
+    if (n->type == CONFIG_NOTIFY_WEBHOOK && n->url == NULL)
+        return draft_error(s, "url", e, "a webhook needs its address, as https://hooks.example.com/rollcall");
+    if (n->type == CONFIG_NOTIFY_EXEC && n->command == NULL)
+        return draft_error(s, "command", e, "exec needs a program, as /usr/local/bin/page-somebody");
+    if (n->server != NULL && (n->server[0] == '/') != (n->type == CONFIG_NOTIFY_SYSLOG))
+        return draft_error(s, "server", e,
+                           "of mail it is a host, as smtp.example.com:587, and of syslog a socket, as /dev/log");
+    if (n->type == CONFIG_NOTIFY_MAIL && n->server != NULL && n->command != NULL)
+        return draft_error(s, "command", e, "server is there, too; which of them takes the mail?");
+    if (n->user != NULL && n->password == NULL && n->password_file == NULL)
+        return draft_error(s, "user", e, "it needs its password, or better password_file");
+    if (n->password != NULL && n->password_file != NULL)
+        return draft_error(s, "password_file", e, "password is there, too");
+    if (n->secret != NULL && n->secret_file != NULL)
+        return draft_error(s, "secret_file", e, "secret is there, too");
+    return verify_keys(s, n->type, e);
+}
+
+static int check_name(const char *name, struct err *e)
+{
+    return option_name_check(name, CONFIG_NOTIFY_NAME_MAX, "a notifier's", e);
+}
+
+static int init(const struct draft_section *s, struct config *c, struct err *e)
+{
+    struct config_notify *n = s->values;
+    strcpy(n->name, s->name);
+    if (notify_config_count(c) > CONFIG_NOTIFY_MAX)
+        return draft_error(s, NULL, e, "too many notifiers: at most %d", CONFIG_NOTIFY_MAX);
+    return 0;
+}
+
+static const char *const notify_type_words[] = {"mail", "webhook", "exec", "syslog", NULL};
+static const char *const notify_format_words[] = {"json", "slack", "matrix", "alertmanager", NULL};
+
+static const struct option options[] = {
+    {"notify", "type", &option_choice, AT(type), .sample = "webhook", .words = notify_type_words,
+     .help = "How: mail, webhook (an HTTP POST), exec (a program on this host) or syslog."},
+    {"notify", "url", &option_url, AT(url), .max = 2000, .sample = "https://hooks.example.com/rollcall",
+     .help = "Where a webhook is, http or https."},
+    {"notify", "format", &option_choice, AT(format), .value = "json", .words = notify_format_words,
+     .help = "What a webhook gets: json (all that is known), or what Slack, Mattermost and their like (slack), a room "
+             "of Matrix, or version 2 of Alertmanager's interface expect."},
+    {"notify", "server", &option_server, AT(server), .value = "", .max = 300, .sample = "smtp.example.com:587",
+     .help = "The mail server, host:port, or smtps://host for one that is encrypted from the beginning, as those on "
+             "port 465 are. Without it the one of this host. Of syslog: its socket, if that is not /dev/log."},
+    {"notify", "tls", &option_yesno, AT(has_tls), .value = "yes",
+     .help = "Mail goes only to servers that encrypt (STARTTLS) and have a valid certificate, but for one on this "
+             "host. no: it goes in the clear, and a password, too."},
+    {"notify", "to", &option_mails, LIST_AT(to), .value = "", .max = 254, .sample = "ops@example.com",
+     .help = "Who gets the mail."},
+    {"notify", "from", &option_mail, AT(from), .value = "", .max = 254, .sample = "rollcall@example.com",
+     .help = "Who the mail is from. Without it rollcall at the domain of who gets it."},
+    {"notify", "user", &option_text, AT(user), .value = "", .max = 254, .sample = "rollcall",
+     .help = "The user of the mail server or of the webhook, where they ask for one. A webhook that has a password and "
+             "no user gets that as a token (Authorization: Bearer)."},
+    {"notify", "password", &option_text, AT(password), .value = "", .max = 1000,
+     .help = "The password of user. Better keep it in a file of its own."},
+    {"notify", "password_file", &option_path, AT(password_file), .value = "", .max = PATH_BYTES,
+     .sample = "/etc/rollcall/mail-password", .help = "A file whose first line is the password."},
+    {"notify", "secret", &option_text, AT(secret), .value = "", .max = 1000,
+     .help = "Signs what a webhook gets, so that it knows who sent it. Better keep it in a file of its own."},
+    {"notify", "secret_file", &option_path, AT(secret_file), .value = "", .max = PATH_BYTES,
+     .sample = "/etc/rollcall/hook-secret", .help = "A file whose first line is the secret."},
+    {"notify", "ca_file", &option_path, AT(ca_file), .value = "", .max = PATH_BYTES, .sample = "/etc/rollcall/ca.pem",
+     .help = "PEM file of those who may sign the certificate of the mail server or the webhook, in place of those that "
+             "the system trusts."},
+    {"notify", "command", &option_path, AT(command), .value = "", .max = 4000, .sample = "/usr/local/bin/page-somebody",
+     .help = "The program of exec, by its absolute path, and its arguments, split at blanks. No shell reads it. It "
+             "gets the same JSON as a webhook on its standard input, and the most important of it in its environment. "
+             "Of mail: a program like sendmail in place of a server, as /usr/bin/msmtp. Most that are called sendmail "
+             "gain rights when they start, which they cannot in the [server] sandbox."},
+    {"notify", "services", &option_texts, LIST_AT(services), .value = "", .max = SERVICE_NAME_MAX,
+     .sample = "web, db-*",
+     .help = "The services that are told of; a * stands for any letters. Without it all, and the registry itself."},
+    {"notify", "tags", &option_texts, LIST_AT(tags), .value = "", .max = INSTANCE_ID_MAX, .sample = "prod",
+     .help = "Only instances that have one of these tags, and services that have such an instance."},
+    {"notify", "events", &option_words, AT(events), .value = "", .words = config_event_words,
+     .sample = "critical, empty, back",
+     .help = "What is told: critical (an instance fails its checks), expired (its lease ended), flapping (it is held, "
+             "because it changes too often), passing (it is served again), gone (it was taken away while it had "
+             "failed), empty (a service has nobody left), back (it has again), degraded (the registry itself: its "
+             "store, etcd, a node, a certificate) and restored (that is over). Without it all. What is over is told "
+             "only to who heard of its beginning."},
+    {"notify", "severity", &option_choice, AT(severity), .value = "info", .words = config_severity_words,
+     .help = "How bad it must be at least. critical: clients find nobody, or nothing can be registered. warning: a "
+             "failure that others make up for. The end of a failure is told to who heard of its beginning."},
+    {"notify", "group", &option_duration, AT(group_ms), .value = "30s", .max = HOUR,
+     .help = "What happens within this time is one message. What is over before it ends is not told."},
+    {"notify", "repeat", &option_duration, AT(repeat_ms), .value = "4h", .max = 30 * DAY,
+     .help = "What still fails is told again after this time. 0: never."},
+    {"notify", "quiet", &option_hours, AT(quiet), .value = "", .sample = "22:00-07:00",
+     .help = "Hours, in the time zone of this host, in which only what is critical is told, and its end. What still "
+             "fails when they end is told then."},
+};
+
+const struct config_section notify_section = {
+    "notify",
+    OPTIONS(options),
+    .size = sizeof(struct config_notify),
+    .sample_name = "ops",
+    .check_name = check_name,
+    .init = init,
+    .finish = finish,
+    .help =
+        "Somebody who is told when something fails, lasts, or is over: a section for each. In a cluster all nodes need "
+        "the same sections, and one of them sends. Its type decides which other keys it takes. `rollcall notify test "
+        "NAME` tries one."};

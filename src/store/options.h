@@ -1,0 +1,19 @@
+/* The [store] section. */
+#ifndef STORE_OPTIONS_H
+#define STORE_OPTIONS_H
+
+#include "config/config.h"
+
+struct config_store {
+    char *type;
+    char *path; /* NULL: registry.db in the state directory */
+};
+
+extern const struct config_section store_section;
+
+static inline const struct config_store *store_config(const struct config *c)
+{
+    return config_values(c, &store_section)->items;
+}
+
+#endif

@@ -1,0 +1,4 @@
+unit_tests += \
+	tests/unit/daemon/test_schema
+
+tests_unit_daemon_test_schema_SOURCES = tests/unit/daemon/test_schema.c src/daemon/schema.c $(source_file)

@@ -1,0 +1,115 @@
+/* The options of [forward] and their validation. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include <cmocka.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "forward/options.h"
+#include "tests/unit/config/config_try.h"
+
+static void forward_options_match_the_specification(void **state)
+{
+    static const struct option_spec specs[] = {
+        {"upstreams", "/etc/resolv.conf", "no", "192.0.2.1", "[::1]:53, dns.example, /r", NULL, "dns..example",
+         "192.0.2.1:5353", RELOADS},
+        {"as", "", NULL, NULL, NULL, ".", "service.local", NULL, RELOADS},
+        {"allow", "local", NULL, "0.0.0.0/0", "local, ::1/128", "", "all", "10.0.0.0/8", RELOADS},
+        {"timeout", "4s", NULL, "100ms", "60s", "99ms", "61s", "1s", RELOADS},
+        {"tries", "4", NULL, "1", "8", "0", "9", "2", RELOADS},
+        {"random_case", "no", NULL, "yes", "0", "", "maybe", "yes", RELOADS},
+        {"cache", "8m", NULL, "0", "1g", "-1", "1025m", "1m", RELOADS},
+        {"serve_stale", "0", NULL, "0", "7d", "-1", "8d", "1d", RELOADS},
+    };
+    config_check_section(&forward_section, OPTIONS(specs), NULL);
+}
+
+static void upstreams_are_addresses_hosts_or_files(void **state)
+{
+    struct config *c =
+        config_good("[forward]\nupstreams = 192.0.2.1, 2001:db8::1, [::1]:5353, 127.0.0.1:54, /run/r, "
+                    "dns.example, Dns-2:54\n"
+                    "allow = local, 10.0.0.0/8\n"
+                    "[forward Corp.Example.]\nupstreams = 10.0.0.1\n[forward x.corp.example]\nupstreams = no\n");
+    const struct config_upstream *u = forward_config(c)->upstreams;
+    assert_int_equal(forward_config(c)->n_upstreams, 7);
+    assert_true(!u[0].is_v6 && u[0].port == 53 && u[0].address[3] == 1);
+    assert_true(u[1].is_v6 && u[1].port == 53 && u[1].address[15] == 1);
+    assert_true(u[2].is_v6 && u[2].port == 5353);
+    assert_true(!u[3].is_v6 && u[3].port == 54);
+    assert_string_equal(u[4].file, "/run/r");
+    assert_true(strcmp(u[5].host, "dns.example") == 0 && u[5].port == 53);
+    assert_true(strcmp(u[6].host, "Dns-2") == 0 && u[6].port == 54);
+    assert_true(forward_config(c)->allow.has_local && forward_config(c)->allow.n == 1);
+    assert_int_equal(forward_config(c)->n_domains, 2);
+    assert_memory_equal(forward_config(c)->domains[0].domain.wire, "\4corp\7example", 14);
+    assert_int_equal(forward_config(c)->domains[1].n_upstreams, 0);
+    config_free(c);
+    config_bad(
+        "[forward]\nupstreams = 192.0.2\n",
+        "t.conf:2: [forward] upstreams: \"192.0.2\" should be an address or a host, as 192.0.2.53, 192.0.2.53:5353, "
+        "[2001:db8::53]:5353 or dns.example.com, or the path of a file like /etc/resolv.conf");
+    config_bad("[forward]\nallow =\n",
+               "t.conf:2: [forward] allow: somebody must be allowed, as local; to forward nothing set upstreams = no");
+}
+
+static void a_domain_is_forwarded_by_one_section_and_is_not_ours(void **state)
+{
+    config_bad("[forward corp.example]\n", "t.conf:1: a domain needs upstreams, as upstreams = 10.0.0.1");
+    config_bad("[forward corp.example]\nupstreams = 10.0.0.1\ntries = 2\n",
+               "t.conf:3: [forward corp.example] tries: holds for all domains: it belongs into [forward]");
+    config_bad("[forward a.example]\nupstreams = 10.0.0.1\n[forward A.example.]\nupstreams = 10.0.0.1\n",
+               "t.conf:3: this domain has a section already");
+    config_bad("[forward Service.local]\nupstreams = 10.0.0.1\n",
+               "t.conf:1: service.local. is answered here; only a domain below it can be another cluster's");
+    static const char one_domain[] = "t.conf:1: a domain is expected, as [forward corp.example]: all names below it "
+                                     "are meant. Names of addresses are below 168.192.in-addr.arpa, and the like";
+    config_bad("[forward *.corp.lan]\nupstreams = 10.0.0.1\n", one_domain);
+    config_bad("[forward 192.168.0.0/16]\nupstreams = 10.0.0.1\n", one_domain);
+    config_bad("[forward]\nupstreams = none\n",
+               "t.conf:2: [forward] upstreams: \"none\": servers are expected, or no: then nothing is forwarded");
+    config_bad("[forward a..b]\n", "t.conf:1: name 'a..b': there is an empty label");
+    config_free(config_good("[forward local]\nupstreams = 10.0.0.1\n"));
+}
+
+static void clusters_have_sections_and_services_name_them(void **state)
+{
+#define DC(n) "[forward dc" #n ".service.local]\nupstreams = 10." #n ".0.53\n"
+    static const char why[] = "each of these needs a section inside a domain of [dns], as [forward dc2.service.local]";
+    char text[256];
+    struct config *c = config_good(DC(2) "as = Service.local\n" DC(
+        3) "[dns]\nfailover = DC3.service.local, dc2.service.local.\n"
+           "[service web]\nfailover = dc2.service.local\n[service db]\nfailover =\n[service x]\nttl = 7\n");
+    assert_memory_equal(forward_config(c)->domains[0].as.wire, "\7service\5local", 15);
+    assert_true(forward_config(c)->domains[0].is_cluster);
+    assert_memory_equal(c->dns.policy.failover, "\2\1\0\0", 4);
+    assert_memory_equal(c->services[0].policy.failover, "\1\0\0\0", 4);
+    assert_memory_equal(c->services[1].policy.failover, "\0\0\0\0", 4);
+    assert_memory_equal(c->services[2].policy.failover, "\2\1\0\0", 4);
+    config_free(c);
+    snprintf(text, sizeof(text), "t.conf:2: [dns] failover: %s", why);
+    config_bad("[dns]\nfailover = dc2.service.local\n", text);
+    snprintf(text, sizeof(text), "t.conf:4: [service web] failover: %s", why);
+    config_bad("[forward corp.example]\nupstreams = 10.0.0.1\n[service web]\nfailover = corp.example\n", text);
+    config_bad("[service web]\nfailover = a,b,c,d,e\n",
+               "t.conf:2: [service web] failover: too many: at most 4 clusters are asked");
+    config_bad("[forward]\nas = service.local\n",
+               "t.conf:2: [forward] as: belongs into a section like [forward dc2.service.local]");
+    config_bad(DC(2) "as = .\n",
+               "t.conf:3: [forward dc2.service.local] as: \".\" should be a domain, as service.local");
+#undef DC
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(forward_options_match_the_specification),
+        cmocka_unit_test(upstreams_are_addresses_hosts_or_files),
+        cmocka_unit_test(a_domain_is_forwarded_by_one_section_and_is_not_ours),
+        cmocka_unit_test(clusters_have_sections_and_services_name_them),
+    };
+    return cmocka_run_group_tests_name("forward options", tests, NULL, NULL);
+}
