@@ -1,4 +1,5 @@
 # Sourced by contrib/try and contrib/test: which Debian packages they need, and how they get there.
+# shellcheck shell=sh disable=SC2034 # The sourcing scripts use the package lists.
 
 # what a build needs
 packages_build="gcc libc6-dev make autoconf automake pkgconf libev-dev libldns-dev libinih-dev libjansson-dev
@@ -11,6 +12,8 @@ packages_test="libcmocka-dev python3 python3-pytest python3-pytest-xdist python3
     python3-aiosmtpd python3-consul python3-etcd3 curl bind9-dnsutils knot-dnsutils ldnsutils redis-tools netcat-openbsd ca-certificates openssl
     mandoc procps valgrind iproute2 systemd chromium chromium-driver openssh-client postgresql-client default-jdk-headless
     musl-tools"
+# tests/lint
+packages_lint="clang-format-14 flake8 shellcheck"
 # clang builds and fuzzing
 packages_clang="clang libclang-rt-14-dev"
 # a program on etcd's client for Go: 70 seconds of compiling
@@ -29,19 +32,19 @@ packages_resolvers="bind9 dnsmasq-base libnetfilter-conntrack3 libnfnetlink0 lib
 packages_unpacked="bind9-utils $packages_etcd haproxy liblua5.3-0 libopentracing-c-wrapper0 libopentracing1 nginx prometheus unbound
     libevent-2.1-7 libpython3.11 nscd libip4tc2 libkmod2 knot libcap-ng0 liblmdb0 liburcu8 $packages_resolvers"
 
-# Fetches packages and unpacks them into the folder $1. Needs no root.
+# Downloads the packages of the list $2 and unpacks them into the directory $1. Does not need root.
 packages_unpack() {
     mkdir -p "$1/archives" && cd "$1/archives" || return 1
-    shift
-    apt-get download -q "$@" && for archive in *.deb; do
+    echo "$2" | xargs apt-get download -q && for archive in *.deb; do
         dpkg -x "$archive" .. || return 1
     done
 }
 
-# Installs what is missing of "$@": as root, or through sudo. Says what it does; does nothing if nothing is missing.
+# Installs missing packages, as root or through sudo. Each argument is a list of packages.
 packages_need() {
     missing=
-    for package in "$@"; do
+    # shellcheck disable=SC2048 # The lists are split into package names.
+    for package in $*; do
         dpkg-query -W -f '${db:Status-Abbrev}' "$package" 2>/dev/null | grep -q '^ii' || missing="$missing $package"
     done
     [ -n "$missing" ] || return 0
@@ -54,6 +57,7 @@ packages_need() {
     fi
     log=$(mktemp)
     # The lists may be missing or old: the first attempt is cheap, the second one fetches them.
+    # shellcheck disable=SC2086 # $missing is a list.
     if ! $as_root env DEBIAN_FRONTEND=noninteractive apt-get install -qy --no-install-recommends $missing >"$log" 2>&1 &&
         ! { $as_root apt-get update -q >"$log" 2>&1 &&
             $as_root env DEBIAN_FRONTEND=noninteractive apt-get install -qy --no-install-recommends $missing >"$log" 2>&1; }

@@ -1,7 +1,9 @@
 # Sourced by contrib/try and contrib/try-cluster: how a tour tells, starts programs and ends them, and the build that it shows.
 # The sourcing script's opening comment is its help. ROLLCALL_BUILD names a folder with built programs: then nothing is built.
+# shellcheck shell=bash
 
 once=
+# shellcheck disable=SC2034 # The sourcing script reads $once.
 for argument; do
     case $argument in
     --once) once=yes ;;
@@ -14,6 +16,7 @@ for argument; do
 done
 
 bold='' dim='' green='' plain=''
+# shellcheck disable=SC2034 # The sourcing script reads $green.
 if [ -t 1 ] && [ -z "${NO_COLOR:-}" ]; then
     bold=$'\e[1m' dim=$'\e[2m' green=$'\e[32m' plain=$'\e[0m'
 fi
@@ -71,7 +74,7 @@ spawn() { # NAME COMMAND...: in the background, its output in a log; its pid in 
     children+=("$spawned")
 }
 at_the_end() {
-    local status=$? pid i
+    local status=$? i
     trap - EXIT INT TERM
     cd /
     for ((i = ${#children[@]} - 1; i >= 0; i--)); do
@@ -86,24 +89,25 @@ trap 'exit 130' INT TERM
 
 # ── the build ──
 
-build() { # [more packages]
+# shellcheck disable=SC2154 # The sourcing script sets $top and loads packages.sh.
+build() {
     bin=$work/bin
     mkdir "$bin"
     if [ -n "${ROLLCALL_BUILD:-}" ]; then
-        packages_need $packages_try "$@"
+        packages_need "$packages_try"
         cp "$ROLLCALL_BUILD"/{rollcalld,rollcall,contrib/demo} "$bin"
-        cd "$work"
+        cd "$work" || exit
         return
     fi
     caption "Building rollcall in $work"
-    packages_need $packages_build $packages_try "$@"
+    packages_need "$packages_build" "$packages_try"
     if ! { source_copy "$top" "$work/src" && mkdir "$work/build" && cd "$work/build" &&
         "$work/src/configure" -q --disable-tests && make -s -j"$(nproc)"; } >"$work/build.log" 2>&1; then
         tail -n 40 "$work/build.log" >&2
         fail "the build failed"
     fi
     cp rollcalld rollcall contrib/demo "$bin"
-    cd "$work"
+    cd "$work" || exit
     note "done: $("$bin/rollcalld" --version | head -n 1)"
 }
 

@@ -4,9 +4,18 @@ tree_tests = \
 	tests/generated_man \
 	tests/headers \
 	tests/layers \
-	tests/layers_can_fail
+	tests/layers_can_fail \
+	tests/lint_can_fail
 TESTS += $(tree_tests)
 dist_check_SCRIPTS += $(tree_tests)
+
+# Style is not part of `make check`, because the findings depend on the versions of the tools. contrib/test checks it.
+EXTRA_DIST += .clang-format .flake8 .shellcheckrc tests/lint
+.PHONY: format lint
+format:
+	$(srcdir)/tests/lint --format
+lint:
+	$(srcdir)/tests/lint
 
 # Python modules and the files of the system tests are distributed by pattern, so a new one cannot be left out.
 # Naming their directories in EXTRA_DIST would also distribute logs and objects.
