@@ -1,10 +1,11 @@
 /* Why it is safe. Both sides store, then fence, then load what the other one stores: the control thread unpublishes and
  * looks at `seen`, a reader sets `seen` and looks at what is published. So at least one of them sees the other.
  *
- * - The control thread finds a reader offline that has just come online: then the reader finds only what is published now.
+ * - The control thread finds a reader offline that has just come online: then the reader finds only what is published
+ *   now.
  * - It finds a reader in an older epoch: the reader may hold what was unpublished, and is waited for.
- * - It finds a reader in this epoch: the reader has read `epoch` (acquire) after it was stored (release), so it has seen
- * what was unpublished before, too.
+ * - It finds a reader in this epoch: the reader has read `epoch` (acquire) after it was stored (release), so it has
+ *   seen what was unpublished before, too.
  *
  * Both stores to `seen` release what the reader did before, and the control thread's load acquires it: the reader's
  * last look at an object comes before its free. */

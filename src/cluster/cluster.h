@@ -1,8 +1,9 @@
 /* One node of a cluster: the store that several nodes share, on top of etcd. Pure: no clock, socket or thread; etcd and
- * the other nodes are tables of functions (etcd/etcd.h, protocol/peer.h), so that whole clusters run on virtual time in one process.
+ * the other nodes are tables of functions (etcd/etcd.h, protocol/peer.h), so that whole clusters run on virtual time in
+ * one process.
  *
- *     registry ──► submit: ops, gathered for a turn ──► one transaction, each op a nested one with its own compare ──► etcd
- *     registry ◄── poll: NEWS_DONE, NEWS_COPIED, in the order of etcd's revisions ◄── one watch of the whole prefix ◄───┘
+ *     registry ──► submit: one iteration's ops ──► one transaction, with a nested one per op ──────────► etcd
+ *     registry ◄── poll: NEWS_DONE, NEWS_COPIED, in revision order ◄── one watch of the whole prefix ◄────┘
  *
  * The watch alone decides what is visible and in which order; the answer to a transaction matters only when there is
  * none from the watch. So a write is acknowledged when etcd has committed it and this node serves it.

@@ -6,8 +6,8 @@
 
 #include <string.h>
 
-#define SWEEP_MS                                                                                                       \
-    60000 /* between two looks at held ids; and how long they stay after their time, for clocks that differ */
+/* between two looks at held ids; and how long they stay after their time, for clocks that differ */
+#define SWEEP_MS  60000
 #define SWEEP_MAX 100
 
 bool cluster_is_leader(const struct cluster *c)

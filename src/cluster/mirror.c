@@ -5,9 +5,9 @@
  *
  * What can go wrong:
  * - etcd has dropped the revisions that a watch would need, was replaced or restored, or an event was lost: all is
- * copied again. What has not changed is not told again; what etcd does not have any more goes at the end.
+ *   copied again. What has not changed is not told again; what etcd does not have any more goes at the end.
  * - There is no majority when we start: the copy of whichever member answers will do to answer DNS. Nothing is promised
- * before a linearizable read has confirmed it (freshness.c).
+ *   before a linearizable read has confirmed it (freshness.c).
  * - The first copy came before the node key was ours: then another one tells again what is of our name. */
 #include "cluster/private.h"
 

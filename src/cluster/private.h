@@ -3,20 +3,20 @@
  * A turn: cluster_begin lets every part do what is due, and poll tells the registry. From these two all requests to
  * etcd are sent; its answers only change what they find, and wake the owner, so that there is another turn.
  *
- *     session.c   a lease of etcd's and the node key on it. The revision at which we last wrote that is the fence
- *     mirror.c      all keys below our prefix at one revision, then a watch from the next one on
- *     events.c    what each change of a key means
- *     keys.c      the revision and the owner of each instance in etcd
- *     writes.c    ops are gathered into transactions that compare the fence, and decided by their events
- *     updates.c      what the registry is told, in order, and up to which revision it knows all
- *     freshness.c      as of when that is complete (freshness), and who waits for it (STORE_SYNC)
- *     nodes.c     who is there, and who is asked (STORE_PASS)
- *     adopt.c     instances whose owner is gone
- *     leader.c    what only one node may do
- *     epoch.c     public revisions
- *     audit.c     whether what we know is what etcd has
- *     members.c   how etcd's members are
- *     kv.c    what is kept beside the registry
+ *     session.c    a lease of etcd's and the node key on it. The revision at which we last wrote that is the fence
+ *     mirror.c     all keys below our prefix at one revision, then a watch from the next one on
+ *     events.c     what each change of a key means
+ *     keys.c       the revision and the owner of each instance in etcd
+ *     writes.c     ops are gathered into transactions that compare the fence, and decided by their events
+ *     updates.c    what the registry is told, in order, and up to which revision it knows all
+ *     freshness.c  as of when that is complete (freshness), and who waits for it (STORE_SYNC)
+ *     nodes.c      who is there, and who is asked (STORE_PASS)
+ *     adopt.c      instances whose owner is gone
+ *     leader.c     what only one node may do
+ *     epoch.c      public revisions
+ *     audit.c      whether what we know is what etcd has
+ *     members.c    how etcd's members are
+ *     kv.c         what is kept beside the registry
  *
  * The life of an op, `struct write`. Until it ends it is found by its path:
  *

@@ -10,12 +10,12 @@
  *
  * What can go wrong:
  * - The store refuses an op: it is fed back as failed at the end of the turn. It never reached the store, so it has no
- * place in the order of its news.
- * - No memory for a step: nothing has changed. A request gets ERR_UNAVAILABLE; news, deadlines and closed
- * sessions are kept and fed again RETRY_MS later. If even the note of a closed session cannot be kept, its leases end
- * at their own time.
+ *   place in the order of its news.
+ * - No memory for a step: nothing has changed. A request gets ERR_UNAVAILABLE; news, deadlines and closed sessions are
+ *   kept and fed again RETRY_MS later. If even the note of a closed session cannot be kept, its leases end at their own
+ *   time.
  * - No memory for what a shared store tells at the beginning of a turn: the requests of that turn get ERR_UNAVAILABLE,
- * because they would be decided from what may be no longer true.
+ *   because they would be decided from what may be no longer true.
  * - No memory for the vector: what it holds is published and given early, which makes room.
  * - No memory to publish: replies wait until the names are built, because a reply promises that they are. */
 #include "core/core.h"

@@ -1,6 +1,6 @@
 /* What can go wrong with the registry itself: a store that does not take writes, etcd that does not answer
- * (cluster/io/reporter.c says who tells that), a node that is gone, a certificate near its end. Only the server sees all
- * of it, and looks now and then: whatever changes gives it a turn. */
+ * (cluster/io/reporter.c says who tells that), a node that is gone, a certificate near its end. Only the server sees
+ * all of it, and looks now and then: whatever changes gives it a turn. */
 #include "config.h" /* _GNU_SOURCE */
 
 #include "daemon/self_check.h"

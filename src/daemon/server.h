@@ -144,7 +144,8 @@ bool server_is_outrun(void *s);
 void server_probe(void *arg, const struct probe_job *job);
 void server_probe_done(void *arg, uint64_t probe, enum check_status status, const char *output);
 
-/* daemon/upgrade/new_process.c. All listening sockets; those of the service manager and of the running server are not opened anew. */
+/* daemon/upgrade/new_process.c. All listening sockets; those of the service manager and of the running server are not
+ * opened anew. */
 int server_open_sockets(struct server *s, bool replaces, struct err *e) MUST_CHECK;
 /* After server_join: the end of the server that this one replaces, if any. From now on it can be replaced itself. */
 int server_take_over(struct server *s, struct err *e) MUST_CHECK;
@@ -173,7 +174,8 @@ void server_store_discard(char **path); /* *path may be NULL */
 int server_store_carry(struct store *from, struct store *to, struct err *e) MUST_CHECK;
 /* Writes it into the file that another process has had, and may have changed. */
 void server_store_mend(struct server *s);
-/* daemon/upgrade/leases.c. What is left of them, to be closed by the caller; NULL: no memory. And taking them over; owns `fd`. */
+/* daemon/upgrade/leases.c. What is left of them, to be closed by the caller; NULL: no memory. And taking them over;
+ * owns `fd`. */
 FILE *server_leases_write(const struct server *s);
 void server_leases_take(struct server *s, int fd);
 /* daemon/upgrade/hosts.c. Likewise what the names of hosts stand for. `fd` may be -1. */

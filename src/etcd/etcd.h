@@ -1,6 +1,6 @@
 /* etcd v3 as this program needs it: a table of functions, with plain structs in place of its protobuf messages.
- * etcd/io/client.h speaks to real members; tests/lib/fakes/etcd_model.h is one on virtual time. One test body runs against
- * both.
+ * etcd/io/client.h speaks to real members; tests/lib/fakes/etcd_model.h is one on virtual time. One test body runs
+ * against both.
  *
  * Every call is asynchronous. `done` is called once, from the loop, never from within the call; what it is given is
  * valid until it returns. A call that is not cancelled always ends: by its answer, or by ERR_UNAVAILABLE after

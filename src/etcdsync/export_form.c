@@ -1,6 +1,7 @@
 /* Keys and values in the forms that others read.
  *
- *     skydns     /skydns/local/service/web/rollcall-a   {"host":"10.0.0.5","port":8080,"priority":10,"weight":100,"ttl":30}
+ *     skydns     /skydns/local/service/web/rollcall-a   {"host":"10.0.0.5","port":8080,
+ *                                                        "priority":10,"weight":100,"ttl":30}
  *     endpoints  /services/web/rollcall-a               {"Op":0,"Addr":"10.0.0.5:8080","Metadata":null}
  *     plain      /svc/web/rollcall-a                    10.0.0.5:8080
  *

@@ -1,6 +1,6 @@
 /* Questions outside our domains: to whom they go, when they are asked again, and whose answer is believed. One for each
- * worker; a pure step: time is an argument, and sockets are the driver's (forward/io/transport.h), which is told by hooks what
- * to do.
+ * worker; a pure step: time is an argument, and sockets are the driver's (forward/io/transport.h), which is told by
+ * hooks what to do.
  *
  *     forward_ask ──► answered at once: what the cache has, and names that never leave this host
  *                 └─► a flight: one question on its way, and everybody who waits for the same one

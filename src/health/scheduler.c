@@ -11,8 +11,8 @@
  *                      ▲                                         │ health_done
  *                      └──────── max(start + interval, now) ◄────┘
  *
- * A running probe is a `struct active_probe` that keeps alive everything the prober reads, because the instance may be replaced,
- * get other checks by a reload, or be freed with its service while the probe is under way.
+ * A running probe is a `struct active_probe` that keeps alive everything the prober reads, because the instance may be
+ * replaced, get other checks by a reload, or be freed with its service while the probe is under way.
  *
  * What can go wrong: the instance goes (its runs lose their slot and are dropped when they end, still counted as
  * running until then); no memory for a run (the slot stays first in the queue and is tried again after RETRY_MS); no

@@ -2,7 +2,7 @@
  *
  *     EFFECT_CHANGE ──► health_effect ──► plan ──► health_due ──► probe_job ──► health/io/prober
  *                                                                                  │ result
- *     registry_step ◄── EVENT_PROBE_RESULT ◄── health_done ◄──────────────────────┘
+ *     registry_step ◄── EVENT_PROBE_RESULT ◄── health_done ◄───────────────────────┘
  *
  * The first probe of a check is due at once (of thousands that come together, two in a millisecond: those that run
  * already keep their time), later ones at `interval` +- 10 %, counted from the start of the one before; at most

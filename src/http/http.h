@@ -1,10 +1,14 @@
 /* HTTP without sockets: a request is a plain struct, a route is a row of a table, a handler is a function.
  *
- *     request ──► http_call_begin: route, token, rights ──► http_call_run ──► HTTP_REPLIED: call->reply
- *                                                              ▲      └─► HTTP_EVENT: call->event goes to core_event,
- *                                                              │                      its EFFECT_REPLY comes back as call->answer
- *                                                              └──────── HTTP_WAIT: until call->wait is over
- *                                                                     └─► HTTP_STREAM: head now, more as it comes
+ *     request ──► http_call_begin: route, token, rights
+ *                      │
+ *                      ▼
+ *                 http_call_run ─┬─► HTTP_REPLIED: call->reply
+ *                      ▲         ├─► HTTP_STREAM: the head now, the body as it is produced
+ *                      │         ├─► HTTP_EVENT: call->event goes to core_event, ────────────┐
+ *                      │         │               its EFFECT_REPLY returns as call->answer    │
+ *                      │         └─► HTTP_WAIT: until call->wait ends ───────────────────────┤
+ *                      └─────────────────────────────────────────────────────────────────────┘
  *
  * A handler never blocks. What it has to wait for it returns; then it is run again, with `step` one higher for each
  * answer. Who calls (io/http.h, or a test) owns the loop. Control thread only. */

@@ -15,7 +15,8 @@
  * A socket that is watched costs the kernel something with each packet; while one packet follows the other there is
  * nothing to watch for.
  *
- * A query whose answer is not built yet is parked (deferred.h); one outside the domains is forwarded (forward/io/transport.h).
+ * A query whose answer is not built yet is parked (deferred.h); one outside the domains is forwarded
+ * (forward/io/transport.h).
  *
  * What can go wrong: a datagram longer than a slot has lost its end (only its header is believed: FORMERR); port 0
  * cannot be answered (dropped); the kernel does not take an answer (counted and dropped: the client asks again; never
@@ -38,10 +39,8 @@
 #define ROUNDS   4    /* at most 128 answers, half a millisecond, before others have their turn */
 #define FEW      8    /* in a batch: no longer busy */
 #define SLOT_LEN 2048 /* received at most; room for DNS_UDP_MAX of answer */
-#define SLOT_STRIDE                                                                                                    \
-    (SLOT_LEN +                                                                                                        \
-     64) /* an odd number of cache lines, so that the slots do not share their cache sets                   \
-                     */
+/* an odd number of cache lines, so that the slots do not share their cache sets */
+#define SLOT_STRIDE (SLOT_LEN + 64)
 #define CONTROL_LEN PKTINFO_CONTROL_MAX
 
 _Static_assert(SLOT_LEN >= DNS_UDP_MAX, "an answer fits");

@@ -3,8 +3,8 @@
  * The happy path: a call is a stream of its own. Its request is one message with five bytes before it; the answer's
  * bytes are gathered in the call; trailers with grpc-status end it.
  *
- *     grpc_call ──► nghttp2 ──► out ──► socket ──► bytes ──► nghttp2 ──► on_header, on_data, on_frame ──► news ──►
- * grpc_tell ──► handler
+ *     grpc_call ──► nghttp2 ──► out ──► socket
+ *     socket ──► bytes ──► nghttp2 ──► on_header, on_data, on_frame ──► news ──► grpc_tell ──► handler
  *
  * nghttp2 must not be entered from its own callbacks, and handlers do what they like; so callbacks only take notes, and
  * handlers are told when nghttp2 has returned.

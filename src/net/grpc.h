@@ -1,12 +1,11 @@
 /* gRPC to one server over one HTTP/2 connection, in the clear or with TLS, on a libev loop and without blocking.
  *
- *     grpc_new ──► hooks.opened ──► grpc_call, any number at a time ──► handler.ended of each ──► hooks.closed ──►
- * grpc_free
+ *     grpc_new ──► hooks.opened ──► concurrent grpc_calls ──► handler.ended of each ──► hooks.closed ──► grpc_free
  *
  * What it promises:
  *   - Every call ends once: by the server's answer, by its deadline, or with the connection.
  *   - `is_unprocessed` is only said where the server cannot have looked at the call: then it may be made again,
- * whatever it does.
+ *     whatever it does.
  *   - A server that is silent while calls wait for it is found out within some seconds (options.pings).
  *   - What is sent in a turn of the loop leaves with one write at its end.
  *   - A server can make it hold hold_max bytes and little more.

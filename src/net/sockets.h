@@ -21,8 +21,8 @@ struct sockets {
     struct config_listen dns[CONFIG_LIST_MAX]; /* with the ports that were really taken */
     size_t n_dns;
     struct listen_pair *pairs[CONFIG_LIST_MAX]; /* owned: n_pairs for each of `dns` */
-    unsigned
-        n_pairs[CONFIG_LIST_MAX]; /* as many as workers, or more: a socket that clients are sent to is never closed */
+    /* as many as workers, or more: a socket that clients are sent to is never closed */
+    unsigned n_pairs[CONFIG_LIST_MAX];
     struct socket_list registry, http, http_tls;
 };
 

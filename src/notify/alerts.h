@@ -1,5 +1,6 @@
 /* What is wrong at present, by subject: an instance, a service, a part of the registry itself; and for a while what was
- * wrong. Shared by alert_event.c, which fills it, and notify.c, which notes here who was told what. Control thread only. */
+ * wrong. Shared by alert_event.c, which fills it, and notify.c, which notes here who was told what. Control thread
+ * only. */
 #ifndef NOTIFY_ALERTS_H
 #define NOTIFY_ALERTS_H
 

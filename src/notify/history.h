@@ -2,7 +2,7 @@
  * it. In a cluster the leader writes it, and a node that starts begins with that.
  *
  *     history/0000000007     lines of notices, the oldest first: notify/alert_line.h
- *     history/0000000008     grows to HISTORY_CHUNK bytes; then the next one begins, and the first of HISTORY_CHUNKS goes
+ *     history/0000000008     grows to HISTORY_CHUNK bytes, then a new chunk starts; HISTORY_CHUNKS are retained
  *
  * Control thread only; a pure step: time is an argument. */
 #ifndef NOTIFY_HISTORY_H

@@ -5,12 +5,12 @@
  * When one ends, that is news again, to who was told.
  *
  * What can go wrong:
- * - The notifier cannot be reached. What is due stays so; the next try tells how things are then. A problem that ended meanwhile is told
- *   as such, with how long it lasted: it had outlasted its window.
- * - The receiver refuses a message, as a spam filter or a limit of size does. What checks have said is in it, so that anybody could keep
- *   all others from being told, too: it goes again without that.
- * - It is night, or somebody has silenced a service. What is news waits, and is looked at again and again; so when the time is over one
- *   message has all that still lasts.
+ * - The notifier cannot be reached. What is due stays so; the next try tells how things are then. A problem that ended
+ *   meanwhile is told as such, with how long it lasted: it had outlasted its window.
+ * - The receiver refuses a message, as a spam filter or a limit of size does. What checks have said is in it, so that
+ *   anybody could keep all others from being told, too: it goes again without that.
+ * - It is night, or somebody has silenced a service. What is news waits, and is looked at again and again; so when the
+ *   time is over one message has all that still lasts.
  * - This process ends, or another node leads: state.c. */
 #include "notify/private.h"
 

@@ -1,6 +1,6 @@
 /* Who is told what, and when: a notifier for each section [notify NAME].
  *
- *     problems ──► filter ──► window (`group`) ──► due ──► one message ──► send ──► notify_sent: told, or due again later
+ *     problems ──► filter ──► window (`group`) ──► due ──► one message ──► send ──► notify_sent: delivered or retried
  *
  * There is no queue of messages. What a notifier has to be told is the difference between what is wrong now and what it
  * was told, so whoever could not be reached for an hour gets one message that is true, in the order in which things

@@ -1,7 +1,7 @@
 /* What a notifier was told, and what it is still to be told, for who goes on after this process or node: a line for
  * each problem, with its notice, in as many values as it takes.
  *
- *     notify/ops/00    3 0 1 3588300000000002 1797715814000000 1797715814000000 2 3 web a-1 http://:80/: connection refused
+ *     notify/ops/00    3 0 1 3588300000000002 1797715814000000 1797715814000000 2 3 web a-1 http://:80/: HTTP 500
  *                      │ └ notify/alert_line.h, with how bad it was and when it began
  *                      └ 1: told, 2: due; 0: its window is open
  *

@@ -1,7 +1,7 @@
-/* The verbs by which nodes of a cluster speak to each other; protocol/peer_codec.h is the other end. A node knows the token
- * of another process from etcd: who shows it may read etcd, and so speak for a node. The answer is the token of the
- * asking node, which proves the same of this side. From then on the connection has the verb PASS and next to nothing
- * else, whatever the server's password.
+/* The verbs by which nodes of a cluster speak to each other; protocol/peer_codec.h is the other end. A node knows the
+ * token of another process from etcd: who shows it may read etcd, and so speak for a node. The answer is the token of
+ * the asking node, which proves the same of this side. From then on the connection has the verb PASS and next to
+ * nothing else, whatever the server's password.
  *
  * What can go wrong: another process has taken the address, or the name, since etcd was read. Then the tokens differ,
  * the asking node is told so, and decides again. */

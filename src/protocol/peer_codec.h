@@ -1,9 +1,9 @@
 /* What a node asks another one over the rollcall protocol, as bytes: the client's side of the verbs NODE and PASS,
  * which command_node.c answers.
  *
- *     NODE a TOKEN-OF-THE-ASKED             ► TOKEN-OF-A        each shows the other what only etcd and the other
- * process know PASS 7 RENEW web 10-0-0-5-80          ► [7, 30]           seconds of the lease PASS 8 REPORT web a
- * PASSING "42 ms"   ► [8, -MOVED ...]
+ *     NODE a TOKEN-OF-THE-RECEIVER          ► TOKEN-OF-A        mutual authentication with tokens stored in etcd
+ *     PASS 7 RENEW web 10-0-0-5-80          ► [7, 30]           the lease duration in seconds
+ *     PASS 8 REPORT web a PASSING "42 ms"   ► [8, -MOVED ...]
  *
  * The answers to PASS carry the number of their question and come as soon as they are known, in any order: one that
  * waits for a write holds up no other. Pure. */
@@ -25,8 +25,8 @@ struct passed_answer {
     bool is_token;     /* of NODE: it is in `text` */
     uint32_t number;   /* of PASS: whose answer this is */
     uint32_t lease_ms; /* 0: permanent, or of a REPORT */
-    struct err
-        refused; /* code 0: it was not. ERR_MOVED, ERR_NOLEASE, ERR_BADARG, ERR_NOAUTH; ERR_UNAVAILABLE for all else */
+    /* code 0: it was not. ERR_MOVED, ERR_NOLEASE, ERR_BADARG, ERR_NOAUTH; ERR_UNAVAILABLE for all else */
+    struct err refused;
     char text[PEER_TOKEN_MAX];
 };
 

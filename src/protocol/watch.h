@@ -7,7 +7,8 @@
  * The snapshot's pieces are of different moments; what changed meanwhile follows as changes, so at "live" the reader
  * has the state of that revision.
  *
- * Or it follows the notices (notify/alert_event.h), each a frame; those that are lost before they are read are left out. */
+ * Or it follows the notices (notify/alert_event.h), each a frame; those that are lost before they are read are left
+ * out. */
 #ifndef PROTOCOL_WATCH_H
 #define PROTOCOL_WATCH_H
 

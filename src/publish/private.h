@@ -1,8 +1,10 @@
 /* The publisher's own structures, shared by publish*.c.
  *
- *     publisher ──► pub_service ──► pub_name (NAME, tags, named ports; ids while they are hot) ──► a place in each
- * domain service->publish       │    ▲ │                   ▼    │ ▼                pub_carrier: one instance at one of
- * these names but NAME; an instance's are one roster             block, its pub_instance; instance->publish of ids
+ *     publisher ──► pub_service ───────► pub_name (NAME, tags, named ports, cached ids) ──► a place in each domain
+ *                   (service->publish)      │    ▲
+ *                       │                   ▼    │
+ *                       ▼                pub_carrier: links one instance to one of these names, except NAME.
+ *                   roster of ids        An instance's links form one block, its pub_instance (instance->publish).
  *
  * A name is cold until it is asked for: it has its nodes, with &body_cold, and nothing is done for it but when it comes
  * and goes. A question makes it hot (lazy.c): it has an answer, which each change of it marks and a flush

@@ -4,9 +4,9 @@
  *                                     └──► while some spill over: by lot ──► bodies of its home and of other regions
  *
  * An answer has the instances of one region, because clients do not take the first one: of a mixture some would always
- * be elsewhere. So it is decided for each question where it goes, by the shares of answer/db/spillover.h. An instance that is
- * in no region is at home everywhere: it is in each of these bodies, and its weight counts for all regions in equal
- * parts.
+ * be elsewhere. So it is decided for each question where it goes, by the shares of answer/db/spillover.h. An instance
+ * that is in no region is at home everywhere: it is in each of these bodies, and its weight counts for all regions in
+ * equal parts.
  *
  * All of them are built with the body that leads to them and go with it; only rotation goes on. Whoever is sent to a
  * region gets the same body of it, so that each instance is written once more and not once for each region; but clients

@@ -12,12 +12,14 @@
 #include "registry/attribute.h"
 #include "registry/check_spec.h"
 
-#define SERVICE_NAME_MAX     62 /* with a '_' before it, as in _web._tcp, it is a label still */
-#define INSTANCE_ID_MAX      63
-#define TAG_MAX              255 /* tags that are DNS labels have at most 63 bytes (tag_is_label); others only travel in APIs */
-#define META_PAIR_MAX        255        /* key, '=' and value together: one DNS character-string */
-#define META_ETCD_KEY        "etcd-key" /* in a cluster: it is there as long as this key of others is (etcdsync/import.h) */
-#define PORT_NAME_MAX        15         /* RFC 6335 section 5.1 */
+#define SERVICE_NAME_MAX 62 /* with a '_' before it, as in _web._tcp, it is a label still */
+#define INSTANCE_ID_MAX  63
+/* tags that are DNS labels have at most 63 bytes (tag_is_label); others only travel in APIs */
+#define TAG_MAX       255
+#define META_PAIR_MAX 255 /* key, '=' and value together: one DNS character-string */
+/* in a cluster: it is there as long as this key of others is (etcdsync/import.h) */
+#define META_ETCD_KEY        "etcd-key"
+#define PORT_NAME_MAX        15 /* RFC 6335 section 5.1 */
 #define REGION_NAME_MAX      63
 #define REGION_ADDRESSES_MAX 16 /* an instance behind that many translations of addresses has other problems */
 

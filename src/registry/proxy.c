@@ -6,8 +6,9 @@
  * What can go wrong; each time the request is decided again, from what is there then, TRIES_MAX times at most:
  * - The owner cannot be reached: this node writes itself into the instance as its owner, and goes on as such.
  * - The owner says that it is not, or nobody has heard of the instance: this copy may be behind. STORE_SYNC waits until
- * it has all that was committed before; only then is "no such instance" true.
+ *   it has all that was committed before; only then is "no such instance" true.
  * - Somebody else's write came first (replica.c).
+ *
  * A store that takes nothing keeps a request for seconds, and those for the same instance stand in line behind it. Who
  * has waited for WAIT_MS is refused when its turn comes.
  *

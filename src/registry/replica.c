@@ -7,13 +7,13 @@
  *
  * What can go wrong:
  * - A write of this node is on its way for the same id. It was decided from what is no longer true, so the store
- * refuses it: the request is decided again, and what the registry wanted by itself it looks at anew.
+ *   refuses it: the request is decided again, and what the registry wanted by itself it looks at anew.
  * - This node may be behind: the registry pauses. Requests are refused and no timer fires, so nothing ends; checks go
- * on, and what they say is proposed later. Afterwards each lease that would end soon lasts for half of its time from
- * then on, because nobody could renew it. entry_outlast sees to that when a timer fires, not for a million entries at
- * once.
+ *   on, and what they say is proposed later. Afterwards each lease that would end soon lasts for half of its time from
+ *   then on, because nobody could renew it. entry_outlast sees to that when a timer fires, not for a million entries at
+ *   once.
  * - Copies do not come in order: the first ones, and those that make up for lost news. They are told to nobody one by
- * one; whoever follows the changes starts over when that is over (EFFECT_GAP). */
+ *   one; whoever follows the changes starts over when that is over (EFFECT_GAP). */
 #include "registry/private.h"
 
 #include "base/must.h"

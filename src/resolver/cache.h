@@ -2,7 +2,7 @@
  * reads no clock.
  *
  *     hosts_follow ──► in line ──► hosts_due ──► resolver/io/cares ──► hosts_done ──► follower.told
- *                         ▲                                          │
+ *                         ▲                                                │
  *                         └────── when its TTL, or the pause after a failure, is over
  *
  * All followers of a name share one lookup. Names that somebody waits for go first and at once; of the others, of which

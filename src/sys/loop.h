@@ -1,7 +1,6 @@
 /* The turns of the control thread's loop, and the clock of a turn.
  *
- *     poll ──► [time of the turn is read] ──► hooks.begin ──► sockets, probes: events ──► hooks.end ──► poll, until
- * hooks.next_ms
+ *     poll ──► read the clock ──► hooks.begin ──► socket and probe events ──► hooks.end ──► poll until hooks.next_ms
  *
  * All of a turn happens at one time. */
 #ifndef SYS_LOOP_H

@@ -1,16 +1,15 @@
 /* What etcd does by itself, beside what the registry makes of it, in one process and the same seconds:
  *
  *     beside_etcd visible COUNT PAUSE_US ETCD_A ETCD_B NODE_A NODE_B
- *         By turns, COUNT times each: a put at member A until a watch at member B has it, and a REGISTER at node A
- * until a WATCH at node B has it. Members as host:port, nodes as ports on 127.0.0.1.
+ *         Alternates two measurements, COUNT times each: from a put at member A until a watch at member B sees it, and
+ *         from a REGISTER at node A until a WATCH at node B sees it. Members are host:port, nodes ports on 127.0.0.1.
  *     beside_etcd found COUNT PAUSE_US ETCD DNS
- *         Likewise a put until a watch has it, and a put until DNS answers for it: the server at that port imports
- * plain:/bench, and each key is a service that nobody has asked for before.
+ *         Likewise from a put until a watch sees it, and from a put until DNS serves it. The server at that port
+ *         imports plain:/bench, and each key is a service that has not been queried before.
  *     beside_etcd batch SECONDS ETCD...
- *         Puts as fast as they go: from each member ON_ITS_WAY transactions of BATCH puts.
+ *         Writes at the maximum rate, with ON_ITS_WAY concurrent transactions of BATCH puts per member.
  *     beside_etcd fill COUNT ETCD
- *         Likewise, COUNT instances, a multiple of BATCH, as programs write them for themselves: ten of each
- * service.
+ *         Likewise writes COUNT instances (a multiple of BATCH), ten per service, as self-registering programs do.
  *
  * Prints a line of JSON; times in microseconds. */
 #include "config.h" /* _GNU_SOURCE */

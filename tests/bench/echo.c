@@ -1,8 +1,9 @@
 /* The floor of a UDP server on this machine: receives batches and sends each datagram back at the size of a real
  * answer, without looking at it. What rollcalld costs beyond this is rollcalld's.
  *
- *     echo SECONDS LENGTH:SIZE...: prints its port on 127.0.0.1, ends by itself after SECONDS. A datagram of LENGTH
- * bytes is sent back with SIZE bytes; others as they came. */
+ *     echo SECONDS LENGTH:SIZE...
+ *         Prints its port on 127.0.0.1 and exits after SECONDS. A datagram of LENGTH bytes is sent back with SIZE
+ *         bytes; others are sent back unchanged. */
 #include "config.h" /* _GNU_SOURCE */
 
 #include <arpa/inet.h>

@@ -1,6 +1,6 @@
-/* Questions between nodes, as cluster/io/peers has them: one asks the owner of a lease to renew it, each proves that it can
- * read etcd, the owner answers as to a client. Question and answer travel by themselves and may be late or lost; the
- * asking side gives up after its time. */
+/* Questions between nodes, as cluster/io/peers has them: one asks the owner of a lease to renew it, each proves that it
+ * can read etcd, the owner answers as to a client. Question and answer travel by themselves and may be late or lost;
+ * the asking side gives up after its time. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>

@@ -1,6 +1,6 @@
-/* Replays the transcripts of tests/sim/registry: each line that begins with "> " is a command (tests/lib/c/world.h), the
- * lines after it are what must happen. The text is the specification; this program only types the commands again and
- * compares.
+/* Replays the transcripts of tests/sim/registry: each line that begins with "> " is a command (tests/lib/c/world.h),
+ * the lines after it are what must happen. The text is the specification; this program only types the commands again
+ * and compares.
  *
  *     test_registry                   every transcript, then every one again with each allocation failing once
  *     test_registry --write FILE      prints the transcript of FILE's commands as they happen now */

@@ -1,20 +1,19 @@
 /* Random events against a registry whose store is late and refuses at random, beside a naive model. What must hold,
  * whatever comes:
  *
- *     nothing is visible before it is committed: changes come only from what the store tells, but for instances of files
- *     at most one op of an instance is on its way
- *     every request gets exactly one reply, and requests of one instance (RENEW aside) are answered in order
- *     a reply tells the truth: what the model, built from the changes alone, says of the instance at that moment
- *     revisions of changes strictly grow
- *     counts are what one finds by counting
- *     no lease is past its end without the instance being lost or an op of it being on its way; with a guard it is lost
- *         for protect_time at most, without one not at all while the store takes everything
- *     a guard is on only while too few pass of those that count, began with one that was served and failed, and is on
- *         for protect_time at most until the share was well for as long; no served instance is one that never passed,
- *         or drains
- *     who is held is so for flap_hold_max at most
- *     instances of files are there, and not in the store; once the store answers again it holds what the registry holds,
- *         but for those
+ * - nothing is visible before it is committed: changes come only from what the store tells, but for instances of files
+ * - at most one op of an instance is on its way
+ * - every request gets exactly one reply, and requests of one instance (RENEW aside) are answered in order
+ * - a reply tells the truth: what the model, built from the changes alone, says of the instance at that moment
+ * - revisions of changes strictly grow
+ * - counts are what one finds by counting
+ * - no lease is past its end without the instance being lost or an op of it being on its way; with a guard it is lost
+ *   for protect_time at most, without one not at all while the store takes everything
+ * - a guard is on only while too few pass of those that count, began with one that was served and failed, and is on for
+ *   protect_time at most until the share was well for as long; no served instance is one that never passed, or drains
+ * - who is held is so for flap_hold_max at most
+ * - instances of files are there, and not in the store; once the store answers again it holds what the registry holds,
+ *   but for those
  *
  * A seed that failed is printed; `test_registry_random SEED` runs it alone. */
 #include <inttypes.h>

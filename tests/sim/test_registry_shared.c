@@ -2,12 +2,12 @@
  * its writes. Writes are late, fail, or their outcome is told as unknown and comes later; nodes are cut off, go down,
  * come back, and lose news. What must hold, whatever comes:
  *
- *     no lease that was acknowledged, by any node, ends before its time
- *     each write rests on the newest revision, or a newer one is on its way to the node that wanted it
- *     every request of a node that lives gets exactly one reply; "no such instance" is true at some time between both
- *     who follows the changes of a node, and starts over when told to, knows what the registry knows
- *     once all is told every registry holds what the store holds, and knows who keeps how many; when nobody renews all
- * leases end
+ * - no lease that was acknowledged, by any node, ends before its time
+ * - each write rests on the newest revision, or a newer one is on its way to the node that wanted it
+ * - every request of a node that lives gets exactly one reply; "no such instance" is true at some time between both
+ * - who follows the changes of a node, and starts over when told to, knows what the registry knows
+ * - once all is told every registry holds what the store holds, and knows who keeps how many; when nobody renews all
+ *   leases end
  *
  * A seed that failed is printed; `test_registry_shared FIRST [LAST]` runs some. */
 #include <inttypes.h>

@@ -21,8 +21,8 @@ struct trial_options {
     unsigned n_nodes;
     uint32_t session_ms, freshness_ms, compact_ms, uneven; /* struct cluster_options */
     enum node_broken broken;
-    bool
-        is_lossy; /* now and then a watch leaves something out, as etcd's did for a while: little can be checked then */
+    /* now and then a watch leaves something out, as etcd's did for a while: little can be checked then */
+    bool is_lossy;
     bool is_quiet; /* messages are quick, and none is lost or repeated */
 };
 

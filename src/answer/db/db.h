@@ -5,7 +5,8 @@
  * folded whole name and writes the answer from its body. Readers never allocate, lock or write anything shared.
  *
  *     answers ──► shard[64] ──► slots ──► node {folded name, rotation id}
- *                                          └──► body {sets by type: RRs in wire form, offsets, schedule; lapse bound; EDE}
+ *                                          └──► body {sets by type: RRs in wire form, offsets, schedule;
+ *                                                     expiry bound; EDE}
  *
  * A node exists for every name that exists, so also for empty non-terminals (no body): a missing node is NXDOMAIN
  * inside a domain and REFUSED outside. Only ids have none until they are asked for: the node of their service leads to

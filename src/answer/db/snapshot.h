@@ -59,8 +59,8 @@ struct answer_reader {
     struct answers *answers;
     struct answer_counters counters;
     struct rng rng;
-    rotation_position
-        *chunks[ROTATION_CHUNKS]; /* grown by the control thread before a name with such an id is published */
+    /* grown by the control thread before a name with such an id is published */
+    rotation_position *chunks[ROTATION_CHUNKS];
     struct want_ring wants;
     bool has_news; /* control thread: wants were served since answers_take_news */
 } __attribute__((aligned(64)));

@@ -67,8 +67,8 @@ struct body_set {
 };
 
 /* What is answered in place of a body. A name's own has one for each region whose clients ask (answer/db/regions.h), by
- * its number: 0 is the body itself. If some of them are answered with instances elsewhere (answer/db/spillover.h) it has
- * nothing but those that they are spread over. */
+ * its number: 0 is the body itself. If some of them are answered with instances elsewhere (answer/db/spillover.h) it
+ * has nothing but those that they are spread over. */
 struct body_other {
     struct answer_body *body; /* NULL: not built, because no client of that region asks */
     uint32_t rotation;        /* by region: of answer_reader's positions, those of its clients */

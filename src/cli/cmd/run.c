@@ -6,8 +6,8 @@
  *                                        drain ──► wait until no answer names it ──► pass the signal on ──► it ends
  *
  * What can go wrong: the program ends at any moment, also before its port is open: then there is nothing to wait for.
- * The server cannot be reached: the program runs on, registration is tried again (cli/keepalive.c). The server refuses the
- * registration for good: a program that nobody can find is of no use, it is ended and the refusal is ours. The port
+ * The server cannot be reached: the program runs on, registration is tried again (cli/keepalive.c). The server refuses
+ * the registration for good: a program that nobody can find is of no use, it is ended and the refusal is ours. The port
  * never opens: likewise. */
 #include <stdio.h>
 #include <string.h>

@@ -6,9 +6,9 @@
  *
  * What can go wrong:
  * - etcd does not answer at the start: the log says every few seconds what is waited for, and the supervisor is asked
- * for patience.
+ *   for patience.
  * - It does not answer later: names are answered from the copy, which is marked as stale after a while. One line when
- * that begins, one when it ends.
+ *   that begins, one when it ends.
  * - Another process starts under the same name: this one has nothing to say any more, and ends. */
 #include "config.h" /* _GNU_SOURCE */
 

@@ -1,9 +1,9 @@
 /* The server as a node of a cluster: the store that etcd keeps, and the connections to the other nodes.
  *
- *     etcd/io/client ─┐
- *                     ├─► cluster/cluster ──► the store of the core
- *     cluster/io/peers ───────┘        ▲
- *                              └── the beginning of each turn: is this node's view still fresh?
+ *     etcd/io/client ───┐
+ *                       ├─► cluster/cluster ──► the store of the core
+ *     cluster/io/peers ─┘        ▲
+ *                                └── the beginning of each turn: is this node's view still fresh?
  *
  * Control thread only. */
 #ifndef CLUSTER_IO_MODULE_H

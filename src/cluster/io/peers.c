@@ -11,7 +11,7 @@
  * - One answer is late while others come: it alone ends. Its place gets another round, so that the answer finds nobody.
  * - Another process has the address now: the tokens differ. The log says so, because it may be a wrong configuration.
  * - More questions than places: the last PLACES_SPARE are for those that end without being asked, and no turn has so
- * many. */
+ *   many. */
 #include "config.h" /* _GNU_SOURCE */
 
 #include "cluster/io/peers.h"

@@ -2,8 +2,8 @@
  * ends this process, and by that tells the other one to go on.
  *
  * What can go wrong there: no server, one that refuses (its reason is told), one of a version that talks otherwise, one
- * that hangs (daemon/upgrade/handover.c has a time), one with another store, whose registrations would be missing here. Once the
- * registry is here the other one never says no: if it is silent then it has died, and this one goes on. */
+ * that hangs (daemon/upgrade/handover.c has a time), one with another store, whose registrations would be missing here.
+ * Once the registry is here the other one never says no: if it is silent then it has died, and this one goes on. */
 #include "config.h" /* _GNU_SOURCE */
 
 #include "daemon/upgrade/new_process.h"

@@ -3,9 +3,9 @@
  *
  * What can go wrong:
  * - The successor ends before it serves, for whatever reason: the store is opened again, and gets back what the other
- * may have changed there; requests go on, and leases have lost no time, because their clock stood still.
+ *   may have changed there; requests go on, and leases have lost no time, because their clock stood still.
  * - It hangs: TAKE_MS after it came it is killed, and that is an end like any other. To leave it alone would not do: it
- * has the store, and might wake up.
+ *   has the store, and might wake up.
  * - The store cannot be had again: this server ends, and whoever started it starts it anew.
  * - Somebody does not take what is sent to him: END_MS later he is left alone. */
 #include "config.h" /* _GNU_SOURCE */

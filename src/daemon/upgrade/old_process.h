@@ -40,8 +40,8 @@ struct successor {
     char *saved;                      /* the file that was written for it; NULL: none */
     const struct store_vtable *store; /* that this server had, while it makes do without; NULL: it has it */
     bool is_over;                     /* it was told so */
-    uint64_t
-        end_ms; /* clock_mono_ms: the successor must serve by then; after that: this server ends, whoever still waits */
+    /* clock_mono_ms: the successor must serve by then; after that: this server ends, whoever still waits */
+    uint64_t end_ms;
 };
 
 /* From now on the server can be replaced. If not, the log says why. */

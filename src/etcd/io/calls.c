@@ -3,7 +3,7 @@
  * A watch is a stream of its own, with one watch on it. What can go wrong with one, beside its member:
  *   - `from` is compacted: etcd says so on the stream and then is silent for ever.
  *   - Etcd 3.4 may tell events again (after a member has caught up by a snapshot): what is not newer than the last one
- * is left out. */
+ *     is left out. */
 #include "etcd/io/client_private.h"
 
 #include <stdio.h>

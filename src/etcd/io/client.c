@@ -5,10 +5,10 @@
  * tell, too.
  *
  * What can go wrong:
- *   - A member is gone (its connection ends), or mute (net/grpc.h finds out): the next one is tried, and after STAGGER_MS
- * without an answer one more beside it.
+ *   - A member is gone (its connection ends), or mute (net/grpc.h finds out): the next one is tried, and after
+ *     STAGGER_MS without an answer one more beside it.
  *   - A member answers but has no leader, or one that does not answer: after DOUBT_MS without any answer that needs one
- * it is left. Elections take less.
+ *     it is left. Elections take less.
  *   - All are gone: each is tried after a pause of its own.
  *   - A member says that it goes (GOAWAY): what it still answers is waited for, new calls go elsewhere. */
 #include "etcd/io/client_private.h"

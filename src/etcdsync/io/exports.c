@@ -1,5 +1,5 @@
-/* The happy path is etcdsync/export.h's; here are the client, the log and how long keys outlive their writer. What can go
- * wrong with etcd becomes a line of log, and nothing else. */
+/* The happy path is etcdsync/export.h's; here are the client, the log and how long keys outlive their writer. What can
+ * go wrong with etcd becomes a line of log, and nothing else. */
 #include "config.h" /* _GNU_SOURCE */
 
 #include "etcdsync/io/exports.h"

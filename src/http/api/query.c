@@ -3,7 +3,7 @@
  *
  *     ask ──► answer ──► text, reasons
  *      ├──► not built yet: the next turn builds it, and the question is asked again
- *      └──► other clusters are asked, which this thread cannot do: what this server has itself is told, and that they are
+ *      └──► needs other clusters, which this thread cannot query: the reply says so and shows the local result
  *
  * What can go wrong: a name or a type that is none, or a name that only another cluster can answer. That no answer can
  * be built for lack of memory shows as SERVFAIL, as it would in DNS. */

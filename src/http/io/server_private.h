@@ -1,5 +1,5 @@
-/* Shared by server.c (loop, listeners, connections) and server_exchange.c (a request and its reply). Nobody else includes
- * this. */
+/* Shared by server.c (loop, listeners, connections) and server_exchange.c (a request and its reply). Nobody else
+ * includes this. */
 #ifndef HTTP_IO_SERVER_PRIVATE_H
 #define HTTP_IO_SERVER_PRIVATE_H
 

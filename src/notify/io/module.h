@@ -1,5 +1,5 @@
-/* The server tells somebody what fails: what it knows goes into notify/alert_event.h, notify/notify.h decides who is told
- * when, notify/io/notifiers.h brings it there, and the store keeps what must outlive the process.
+/* The server tells somebody what fails: what it knows goes into notify/alert_event.h, notify/notify.h decides who is
+ * told when, notify/io/notifiers.h brings it there, and the store keeps what must outlive the process.
  *
  *     changes of the core ───────────┐
  *     store, etcd, nodes, ───► notices ──► notify ──► notifiers

@@ -1,8 +1,8 @@
 /* Brings messages to where one [notify NAME] section says: by mail, to a web server, to a program, to syslog.
  *
  *     notifier_send ─┬► notifier_transfer ─► curl_loop ─┐   mail to a server, webhook
- *                    ├► program ───────────────────────┼► done, from the loop
- *                    └► a datagram ────────────────────┘   syslog
+ *                    ├► program ────────────────────────┼► done, from the loop
+ *                    └► a datagram ─────────────────────┘   syslog
  *
  * Nothing waits: names are looked up by libcurl's threads, programs are children, a full socket is a failure. Each
  * message is tried once; whoever sends it tries again. Control thread only. */

@@ -1,4 +1,5 @@
-/* A notifier (notify/io/notifier.h) for each section [notify NAME], at the disposal of whoever decides who is told what. */
+/* A notifier (notify/io/notifier.h) for each section [notify NAME], at the disposal of whoever decides who is told
+ * what. */
 #ifndef NOTIFY_IO_NOTIFIERS_H
 #define NOTIFY_IO_NOTIFIERS_H
 

@@ -9,6 +9,7 @@
  *   - a request for the cluster's state, until this node knows that;
  *   - REPLY_FIFO_MAX requests on their way, or CONTROL_OUTPUT_SOFT bytes that the client has not read;
  *   - the time that a turn has for requests is over.
+ *
  * It goes on in a later turn (conn_resume), never from within the flush that freed it.
  *
  * What can go wrong: framing that is lost, and then the client is told and the connection ends; it lingers until the

@@ -14,10 +14,10 @@
 #include "protocol/listing.h"
 #include "protocol/watch.h"
 
-#define FRAMES_PER_TURN                                                                                                \
-    (1024 * 1024)        /* bytes of frames and lists for all connections, so that others wait milliseconds only */
-#define FRAMES_MIN 1024  /* but for each at least, and one call of the pump counts for as much */
-#define KEEP_CAP   16384 /* output memory that is kept when empty */
+/* bytes of frames and lists for all connections, so that others wait milliseconds only */
+#define FRAMES_PER_TURN (1024 * 1024)
+#define FRAMES_MIN      1024  /* but for each at least, and one call of the pump counts for as much */
+#define KEEP_CAP        16384 /* output memory that is kept when empty */
 
 void conn_follow_streams(struct conn *c)
 {

@@ -10,11 +10,12 @@
  * knows how long nobody was there.
  *
  * What can go wrong:
- * - A transaction fails: its writes are completed as failed. Each later one is tried anew, and so is the mark each second:
- *   a disk that heals is found by itself. One log line when it begins, one when it is over.
- * - The disk hangs: writes wait, and so do those who asked for them; beyond PENDING_MAX they are not taken. But the end of a lease
- *   and what checks say must not wait for a disk, or DNS would give the dead: after HANG_MS these are completed as failed, so
- *   that they take effect and are offered again. The file may have taken them all the same; the repetition does no harm.
+ * - A transaction fails: its writes are completed as failed. Each later one is tried anew, and so is the mark each
+ *   second: a disk that heals is found by itself. One log line when it begins, one when it is over.
+ * - The disk hangs: writes wait, and so do those who asked for them; beyond PENDING_MAX they are not taken. But the end
+ *   of a lease and what checks say must not wait for a disk, or DNS would give the dead: after HANG_MS these are
+ *   completed as failed, so that they take effect and are offered again. The file may have taken them all the same; the
+ *   repetition does no harm.
  * - No memory for a write: it is not taken. Completing needs none.
  *
  * Values that are kept beside the registry go with the next group, or alone. Nobody waits for them: what a transaction

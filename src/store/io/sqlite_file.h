@@ -6,8 +6,8 @@
  *                state, draining, more (tags, metadata, ports, checks: registry/description_text.h; NULL: none)
  *     hold       service, id, until_ms (wall clock): ids that a DEREGISTER ... HOLD keeps
  *     placed     service, id, state, draining of instances that service files define: they are not in `instance`
- *     server     one row: alive_ms (wall clock), boot_id, boot_ms (clock of that boot) when a server last used the file;
- *                revision, above all that were ever given out
+ *     server     one row: alive_ms (wall clock), boot_id, boot_ms (clock of that boot) when a server last used the
+ *                file; revision, higher than any issued so far
  *     registry   one row: id, which registry this is: random, made with the file
  *     kept       key, value: what the server must go on with beside the registry (store_vtable.keep)
  *

@@ -1,5 +1,5 @@
-/* Out of memory on demand. A test linked with $(WRAP_HEAP) and tests/lib/c/heap.c has its allocations counted, and one of
- * them (or all from one on) refused:
+/* Out of memory on demand. A test linked with $(WRAP_HEAP) and tests/lib/c/heap.c has its allocations counted, and one
+ * of them (or all from one on) refused:
  *
  *     for (unsigned n = 0;; n++) {
  *         heap_fail_at(n);                       // the n-th allocation from here fails, once; 0 is the next one

@@ -1,5 +1,5 @@
-/* HTTP without a socket: a real registry, memory store and core on virtual time, and requests that are texts. For tests of the
- * handlers and for the fuzz harness.
+/* HTTP without a socket: a real registry, memory store and core on virtual time, and requests that are texts. For tests
+ * of the handlers and for the fuzz harness.
  *
  *     struct http_world w;
  *     http_world_init(&w, NULL);

@@ -1,5 +1,5 @@
-/* The rollcall protocol without a socket: a real registry, memory store, history and core on virtual time, one connection
- * that is a buffer, and a publisher that only picks. For tests of the verbs and for the fuzz harness.
+/* The rollcall protocol without a socket: a real registry, memory store, history and core on virtual time, one
+ * connection that is a buffer, and a publisher that only picks. For tests of the verbs and for the fuzz harness.
  *
  *     struct protocol_world w;
  *     protocol_world_init(&w, NULL);

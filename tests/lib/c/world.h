@@ -1,12 +1,13 @@
 /* A registry on virtual time with a store that can be late and can fail, driven by lines of text and told as lines of
  * text. What the simulations, the out-of-memory sweep and the conformance of stores share.
  *
- *     > register web a 10.0.0.1 80 ttl=30s            0.000  registered web/a none -> passing, revision 101
- *     > at 31s                                        0.000  reply 1: ok, id a, lease 30s, revision 101
- *                                                    30.000  expired web/a passing -> none, gone, service gone, revision 102
+ *     > register web a 10.0.0.1 80 ttl=30s     0.000  registered web/a none -> passing, revision 101
+ *     > at 31s                                 0.000  reply 1: ok, id a, lease 30s, revision 101
+ *                                             30.000  expired web/a passing -> none, gone, service gone, revision 102
  *
  * Commands; a word of the form key="with blanks" may hold blanks:
- *     at T | register SERVICE ID|- ADDRESS PORT [ttl= weight= priority= tag= meta=k=v port=name:number check= session= imported=yes]
+ *     at T | register SERVICE ID|- ADDRESS PORT [ttl= weight= priority= tag= meta=k=v port=name:number check=
+ *                                                session= imported=yes]
  *     renew SERVICE ID | deregister SERVICE ID [hold=T] | drain SERVICE ID | undrain SERVICE ID
  *     report SERVICE ID STATUS [note] | probe SERVICE ID INDEX STATUS [output] [epoch=N] | close SESSION
  *     store ok|failing|holding   answers at once (default), refuses at once, keeps ops until told
@@ -14,12 +15,14 @@
  *     restore SERVICE ID ADDRESS PORT [as register; draining= state= away=T], restore SERVICE ID hold=TIME
  *     place SERVICE ID ADDRESS PORT file=NAME [as register] | unplace SERVICE ID
  *     presume SERVICE ID state=STATE away=T [draining=]
- *     section NAME [ttl=seconds check= protect=percent time=T] | unsection NAME | reserve NAME... | options key=value...
+ *     section NAME [ttl=seconds check= protect=percent time=T] | unsection NAME | reserve NAME...
+ *     options key=value...
  *     shared [slack=T]           begins anew, with a store that other nodes share; paused
  *     pause | resume | sync | undecided N (as commit) | orphan SERVICE ID
  *     copy SERVICE ID ADDRESS PORT [as register; owner=NODE state= draining= passed= revision=N], owner: else this node
  *     copy SERVICE ID gone|held [reason=CHANGE hold=T revision=N]
- *     owners ok|away|moved       what other nodes answer to what is passed on; `renew` and `report` ... passed: they ask
+ *     owners ok|away|moved       sets how other nodes reply to proxied requests
+ *     renew ... passed | report ... passed   a request that another node has proxied to this one
  *     show | counts | quiet (no line for lease moves) | loud */
 #ifndef TESTS_LIB_C_WORLD_H
 #define TESTS_LIB_C_WORLD_H

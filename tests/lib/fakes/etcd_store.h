@@ -1,6 +1,6 @@
 /* The keys of an etcd with all their history: what its members agree on, without network, members or time.
- * tests/lib/fakes/etcd_model.h puts those around it. The log is public, so that a test can check what was written, when and
- * by whom. */
+ * tests/lib/fakes/etcd_model.h puts those around it. The log is public, so that a test can check what was written, when
+ * and by whom. */
 #ifndef TESTS_LIB_FAKES_ETCD_STORE_H
 #define TESTS_LIB_FAKES_ETCD_STORE_H
 

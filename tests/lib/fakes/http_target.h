@@ -1,10 +1,11 @@
 /* A little HTTP server on a loop of the test, with all the manners a probe can meet. By path:
  *
- *     /ok  200, kept alive      /500       500            /301    301 to /ok        /204   204
- *     /slow  never answers      /reset     RST            /huge   200, no end       /close 200, then closed without saying so
- *     /half  200, closed in the middle of the body        /empty  closed without an answer
- *     /noise not HTTP at all
- */
+ *     /ok     200, kept alive      /huge    200 with an endless body
+ *     /204    204                  /close   200, then closed without notice
+ *     /301    301 to /ok           /half    200, closed in the middle of the body
+ *     /500    500                  /empty   closed without a response
+ *     /slow   never responds       /noise   not HTTP at all
+ *     /reset  RST */
 #ifndef TESTS_LIB_FAKES_HTTP_TARGET_H
 #define TESTS_LIB_FAKES_HTTP_TARGET_H
 

@@ -1,6 +1,6 @@
 /* Two encoders, one contract: random registries, random questions, and every answer of the fast path judged byte for
- * byte by tests/unit/answer/reference.c and read by ldns. A failure prints its seed; `test_answer_differential SEED` runs that
- * one alone. */
+ * byte by tests/unit/answer/reference.c and read by ldns. A failure prints its seed; `test_answer_differential SEED`
+ * runs that one alone. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stdio.h>

@@ -1,5 +1,6 @@
-/* Stands between a node and an etcd model, so that only the node can run out of memory: heap failures (tests/lib/c/heap.h) are
- * suspended except while the node's callbacks run. Whoever calls the node does the same around its calls. */
+/* Stands between a node and an etcd model, so that only the node can run out of memory: heap failures
+ * (tests/lib/c/heap.h) are suspended except while the node's callbacks run. Whoever calls the node does the same around
+ * its calls. */
 #ifndef TESTS_UNIT_CLUSTER_ETCD_BORDER_H
 #define TESTS_UNIT_CLUSTER_ETCD_BORDER_H
 

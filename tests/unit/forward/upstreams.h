@@ -1,5 +1,5 @@
-/* Upstreams on virtual time, for tests of forward/forward.h: what is sent reaches servers that answer after a while, or refuse, or
- * are silent; everything that happens is a line of text.
+/* Upstreams on virtual time, for tests of forward/forward.h: what is sent reaches servers that answer after a while, or
+ * refuse, or are silent; everything that happens is a line of text.
  *
  *     0 a              a query left for server a (b+tcp: over TCP)
  *     20 www NOERROR   who asked for www got this
