@@ -288,7 +288,7 @@ static size_t fill(struct cluster *c, struct batch *b, struct write *writes[BATC
     return n;
 }
 
-static void send(struct cluster *c, struct batch *b, struct write *const writes[], size_t n)
+static void send_batch(struct cluster *c, struct batch *b, struct write *const writes[], size_t n)
 {
     struct etcd_compare compares[BATCH_OPS + 1];
     struct etcd_op changes[BATCH_OPS], ops[BATCH_OPS + 1];
@@ -335,7 +335,7 @@ void writes_send(struct cluster *c)
         }
         list_push(&c->batches, &b->link);
         c->n_batches++;
-        send(c, b, writes, n);
+        send_batch(c, b, writes, n);
     }
 }
 

@@ -216,7 +216,7 @@ static struct list *next_due(const struct export *x, bool is_first)
                : NULL;
 }
 
-static void send(struct export *x)
+static void send_batch(struct export *x)
 {
     struct export_txn parts[EXPORT_BATCH];
     struct etcd_op ops[EXPORT_BATCH];
@@ -247,7 +247,7 @@ void export_write(struct export *x)
     keep(x);
     keep_former(x);
     if (x->lease != 0 && !x->is_writing && x->now_ms >= x->write_ms)
-        send(x);
+        send_batch(x);
 }
 
 uint64_t export_write_ms(const struct export *x)

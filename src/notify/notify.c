@@ -189,7 +189,7 @@ static void arm_repeat(struct notify_receiver *to, const struct loop_time *t)
     to->repeat_ms = to->config->repeat_ms > 0 ? t->mono_ms + to->config->repeat_ms : NEVER_MS;
 }
 
-static void send(struct notify *n, struct notify_receiver *to, const struct loop_time *t)
+static void send_message(struct notify *n, struct notify_receiver *to, const struct loop_time *t)
 {
     struct notify_message m;
     int code = 0;
@@ -276,7 +276,7 @@ static bool turn_one(struct notify *n, struct notify_receiver *to, const struct 
     }
     if ((!to->has_due && to->repeat_id == 0) || t->mono_ms < to->try_ms || notify_keep_ms(to) <= t->mono_ms)
         return false;
-    send(n, to, t);
+    send_message(n, to, t);
     return true;
 }
 
