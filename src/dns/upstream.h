@@ -4,8 +4,8 @@
 #define DNS_UPSTREAM_H
 
 #include <stdbool.h>
+#include <stddef.h>
 #include <stdint.h>
-#include <string.h>
 
 #include "dns/name.h"
 
@@ -36,19 +36,7 @@ struct forward_table {
 };
 
 /* Returns the route with the longest domain that contains the name, or NULL. `exact` is a valid name in wire format,
- * folded by dns_name_fold_exact. This function is inline because it is on the query path. */
-static inline const struct forward_route *forward_route_find(const struct forward_table *t, const uint8_t *exact,
-                                                             size_t len)
-{
-    for (size_t at = 0;; at += (size_t)exact[at] + 1) {
-        for (size_t i = 0; i < t->n_routes; i++) {
-            const struct dns_name *d = &t->routes[i].domain;
-            if (d->len == len - at && memcmp(d->wire, exact + at, d->len) == 0)
-                return &t->routes[i];
-        }
-        if (exact[at] == 0)
-            return NULL;
-    }
-}
+ * folded by dns_name_fold_exact. */
+const struct forward_route *forward_route_find(const struct forward_table *t, const uint8_t *exact, size_t len);
 
 #endif
