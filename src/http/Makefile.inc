@@ -16,8 +16,8 @@ libhttp_a_SOURCES = \
 	src/http/consul/change.c \
 	src/http/consul/check.c \
 	src/http/consul/consul.h \
-	src/http/consul/decode.c \
-	src/http/consul/decode.h \
+	src/http/consul/draft.c \
+	src/http/consul/draft.h \
 	src/http/consul/filter.c \
 	src/http/consul/filter.h \
 	src/http/consul/health.c \

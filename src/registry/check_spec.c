@@ -66,6 +66,15 @@ static const char *keep(char **room, const char *from, size_t len)
 
 /* ── options ── */
 
+bool check_type_has_option(enum check_type type, const char *key)
+{
+    size_t i = 0;
+    while (i < N_OPTIONS && strcmp(option_rows[i].key, key) != 0)
+        i++;
+    must(i < N_OPTIONS);
+    return has_traits(type, option_rows[i].traits);
+}
+
 static bool parse_plain(const char *text, uint64_t *out)
 {
     uint64_t n = 0;

@@ -52,6 +52,9 @@ int check_spec_parse(const char *text, char *room, struct check_spec *out, struc
 /* The same in one block with its strings; the caller frees it. ERR_NOMEM, too. */
 int check_spec_new(const char *text, struct check_spec **out, struct err *e) MUST_CHECK;
 
+/* Returns whether checks of a type accept an option. `key` must be the name of an option. */
+bool check_type_has_option(enum check_type type, const char *key);
+
 /* "http", "tcp", ... */
 const char *check_type_name(enum check_type type);
 

@@ -1,13 +1,14 @@
 noinst_LIBRARIES += libservicefile.a
 libservicefile_a_SOURCES = \
-	src/servicefile/check.c \
+	src/servicefile/definition.c \
+	src/servicefile/definition.h \
+	src/servicefile/definition_check.c \
+	src/servicefile/field.c \
+	src/servicefile/field.h \
 	src/servicefile/file.c \
 	src/servicefile/file.h \
-	src/servicefile/instance.c \
 	src/servicefile/json_pos.c \
 	src/servicefile/json_pos.h \
-	src/servicefile/reader.c \
-	src/servicefile/reader.h \
 	src/servicefile/reconcile.c \
 	src/servicefile/reconcile.h
 

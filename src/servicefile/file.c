@@ -1,94 +1,201 @@
-/* Reading service files.
- *
- * The happy path: JSON (servicefile/json_pos.c), then a walk over the forms; each instance that they have is read by
- * instance.c. What can go wrong here: the text is no JSON, a form is none, two of them name the same instance.
- */
+/* The top-level forms of a service file, and the rules that apply to definitions in files: required fields, leases
+ * and unique instances. definition.c decodes each definition, in strict mode. */
 #include "servicefile/file.h"
 
 #include <stdlib.h>
 #include <string.h>
 
-#include "servicefile/reader.h"
+#include "base/must.h"
+#include "servicefile/definition.h"
+
+struct service_reader {
+    struct decoder decoder;
+    const struct service_file_options *options;
+    struct service_file *file;
+    size_t cap; /* of file->items */
+    bool has_warned_remove;
+};
+
+/* ── one instance ── */
+
+/* Validates `in`, and attributes an error to `p`. */
+static int validate_at(struct service_reader *r, const struct description_input *in, const struct place *p)
+{
+    struct description *desc;
+    struct err why;
+    int rc = description_new(in, r->options->limits, &desc, &why);
+    if (rc != 0)
+        return rc == ERR_NOMEM ? decoder_nomem(&r->decoder) : place_refuse(&r->decoder.text, p, rc, "%s", why.text);
+    description_unref(desc);
+    return 0;
+}
+
+/* description_new does not say which value is invalid, so this adds one value at a time until validation fails. */
+static int locate_error(struct service_reader *r, const struct definition *def, uint32_t lease_ms)
+{
+    struct description_input in = {.address = def->address.text, .port = "1", .lease_ms = lease_ms};
+    struct attribute_lists lists;
+    int rc = definition_lists(&r->decoder, def, &lists);
+    rc = rc == 0 ? validate_at(r, &in, &def->address.place) : rc;
+    in.port = def->port.text;
+    rc = rc == 0 ? validate_at(r, &in, &def->port.place) : rc;
+    for (enum attribute_id id = 0; id < N_REGISTER_OPTIONS; id++)
+        for (const struct definition_item *item = def->first[id]; rc == 0 && item != NULL; item = item->next) {
+            attribute_add(&in, &lists, id, item->key, item->value);
+            rc = validate_at(r, &in, &item->place);
+        }
+    must(rc != 0);
+    return rc;
+}
+
+static int describe(struct service_reader *r, const struct place *p, struct definition *def, struct description **out)
+{
+    struct decoder *d = &r->decoder;
+    struct description_input in;
+    struct err why;
+    if (def->address.text == NULL)
+        def->address = (struct field_value){.place = *p, .text = r->options->address};
+    if (def->address.text == NULL)
+        return decoder_refuse(d, p, "\"address\" is missing; %s would be that of all without one",
+                              r->options->address_option);
+    if (def->port.text == NULL)
+        return decoder_refuse(d, p, "\"port\" is missing; a number from 0 to 65535 is expected");
+    if (def->lease.ms > UINT32_MAX)
+        return decoder_refuse(d, &def->lease.place, "a duration up to 24h is expected");
+    int rc = definition_input(d, def, &in);
+    if (r->options->takes_leases)
+        in.lease_ms = def->lease.text != NULL ? (uint32_t)def->lease.ms : r->options->lease_default_ms;
+    rc = rc == 0 ? description_new(&in, r->options->limits, out, &why) : rc;
+    return rc == 0 ? 0 : rc == ERR_NOMEM ? decoder_nomem(d) : locate_error(r, def, in.lease_ms);
+}
+
+/* Warns about the fields that have no effect in the services directory. */
+static void warn_static(struct service_reader *r, const struct definition *def, const struct description *desc)
+{
+    struct place_text *text = &r->decoder.text;
+    if (def->lease.text != NULL)
+        place_warn(text, &def->lease.place, "means nothing: the instances of a file are permanent");
+    if (def->draining.text != NULL)
+        place_warn(text, &def->draining.place, "means nothing: DRAIN drains the instance of a file");
+    const struct definition_item *check = def->first[ATTRIBUTE_CHECK];
+    for (size_t i = 0; !r->has_warned_remove && i < desc->n_checks; i++, check = check->next) {
+        r->has_warned_remove = desc->more->checks[i].remove_ms != 0;
+        if (r->has_warned_remove)
+            place_warn(text, &check->place,
+                       "to remove the instance (deregister_critical_service_after) means nothing: it stays while its "
+                       "file has it");
+    }
+}
+
+/* `service` must be a valid name. On success, this releases the memory of `def`. */
+static int add_instance(struct service_reader *r, const struct place *p, const char *service, struct definition *def)
+{
+    if (r->file->n == r->cap) {
+        r->cap = r->cap == 0 ? 16 : 2 * r->cap;
+        struct service_file_item *items = realloc(r->file->items, r->cap * sizeof(*items));
+        if (items == NULL)
+            return decoder_nomem(&r->decoder);
+        r->file->items = items;
+    }
+    struct service_file_item *item = &r->file->items[r->file->n];
+    int rc = describe(r, p, def, &item->desc);
+    if (rc != 0)
+        return rc;
+    r->file->n++;
+    item->line = place_line(&r->decoder.text, p);
+    item->is_draining = def->draining.text != NULL && r->options->takes_leases;
+    memcpy(item->service, service, strlen(service) + 1);
+    if (!r->options->takes_leases)
+        warn_static(r, def, item->desc);
+    arena_reset(&r->decoder.arena, 0);
+    return 0;
+}
 
 /* ── the forms ── */
 
-static int read_service(struct service_reader *r, const struct place *p, void *into)
-{
-    if (!json_is_object(p->value))
-        return place_refuse(&r->text, p, ERR_BADARG, "an object is expected; \"services\" takes a list");
-    return reader_object(r, p, NULL);
-}
-
-static int read_named(struct service_reader *r, const struct place *p)
+static int validate_name(struct decoder *d, const struct place *p, const char *name)
 {
     struct err why;
-    if (service_name_check(p->key, &why) != 0)
-        return place_refuse(&r->text, p, why.code, "%s", why.text);
-    if (!json_is_array(p->value))
-        return place_refuse(&r->text, p, ERR_BADARG, "a list of its instances is expected, as [\"10.0.0.5:8080\"]");
-    int rc = 0;
+    return service_name_check(name, &why) == 0 ? 0 : place_refuse(&d->text, p, why.code, "%s", why.text);
+}
+
+static int read_service(struct decoder *d, const struct field_value *v, void *reader)
+{
+    struct definition def = {.n_items = 0};
+    if (!json_is_object(v->place.value))
+        return decoder_refuse(d, &v->place, "an object is expected; \"services\" takes a list");
+    int rc = definition_decode(d, &v->place, &def);
+    if (rc == 0 && def.name.text == NULL)
+        return decoder_refuse(d, &v->place, "\"name\" is missing: the name of the service");
+    rc = rc == 0 ? validate_name(d, &def.name.place, def.name.text) : rc;
+    return rc == 0 ? add_instance(reader, &v->place, def.name.text, &def) : rc;
+}
+
+static int decode_endpoint(struct decoder *d, const struct place *p, struct definition *def)
+{
+    if (!json_is_string(p->value))
+        return decoder_refuse(d, p, "\"ADDRESS:PORT\" or an object is expected");
+    const char *text = json_string_value(p->value), *colon = strrchr(text, ':');
+    bool is_v6 = text[0] == '[';
+    size_t len = colon != NULL ? (size_t)(colon - text) : 0;
+    if (len < 3 || is_v6 != (text[len - 1] == ']') || (!is_v6 && memchr(text, ':', len) != NULL))
+        return decoder_refuse(d, p, "\"%.64s\": ADDRESS:PORT or [IPv6]:PORT is expected", text);
+    def->address = (struct field_value){.place = *p, .text = arena_copy(&d->arena, text + is_v6, len - 2 * is_v6)};
+    def->port = (struct field_value){.place = *p, .text = colon + 1};
+    return def->address.text != NULL ? 0 : decoder_nomem(d);
+}
+
+/* Reads "NAME": [INSTANCE, ...]. */
+static int read_named(struct decoder *d, const struct place *p, struct service_reader *r)
+{
+    int rc = validate_name(d, p, p->key);
+    if (rc == 0 && !json_is_array(p->value))
+        return decoder_refuse(d, p, "a list of its instances is expected, as [\"10.0.0.5:8080\"]");
     struct place_walk w = place_walk(p);
-    for (struct place one; rc == 0 && place_next(&w, &one);)
-        if (json_is_string(one.value))
-            rc = reader_pair(r, &one, p->key);
-        else if (json_is_object(one.value))
-            rc = reader_object(r, &one, p->key);
-        else
-            rc = place_refuse(&r->text, &one, ERR_BADARG, "\"ADDRESS:PORT\" or an object is expected");
+    for (struct place one; rc == 0 && place_next(&w, &one);) {
+        struct definition def = {.n_items = 0};
+        rc = json_is_object(one.value) ? definition_decode(d, &one, &def) : decode_endpoint(d, &one, &def);
+        if (rc == 0 && def.name.text != NULL)
+            return decoder_refuse(d, &def.name.place, "the name stands before the list already: leave it out");
+        rc = rc == 0 ? add_instance(r, &one, p->key, &def) : rc;
+    }
     return rc;
 }
 
-static int read_services(struct service_reader *r, const struct place *p, void *into)
+static int read_services(struct decoder *d, const struct field_value *v, void *reader)
 {
-    if (!json_is_array(p->value) && !json_is_object(p->value))
-        return place_refuse(&r->text, p, ERR_BADARG, "a list of services, or {\"NAME\": [its instances]} is expected");
+    if (!json_is_array(v->place.value) && !json_is_object(v->place.value))
+        return decoder_refuse(d, &v->place, "a list of services, or {\"NAME\": [its instances]} is expected");
     int rc = 0;
-    struct place_walk w = place_walk(p);
-    for (struct place one; rc == 0 && place_next(&w, &one);)
-        rc = json_is_object(p->value) ? read_named(r, &one) : read_service(r, &one, NULL);
+    struct place_walk w = place_walk(&v->place);
+    for (struct field_value one = *v; rc == 0 && place_next(&w, &one.place);)
+        rc = one.place.key != NULL ? read_named(d, &one.place, reader) : read_service(d, &one, reader);
     return rc;
 }
 
-/* ── the note of a backup ── */
-
-static int read_note(struct service_reader *r, const struct place *p, char out[BACKUP_TEXT_MAX])
+static int store_backup(struct decoder *d, const struct field_value *v, void *reader)
 {
-    const char *text;
-    int rc = reader_text(r, p, &text);
-    if (rc == 0 && strlen(text) >= BACKUP_TEXT_MAX)
-        return place_refuse(&r->text, p, ERR_BADARG, "more than %d bytes", BACKUP_TEXT_MAX - 1);
-    if (rc == 0)
-        memcpy(out, text, strlen(text) + 1);
-    return rc;
+    struct service_reader *r = reader;
+    if (strlen(v->text) >= BACKUP_TEXT_MAX)
+        return decoder_refuse(d, &v->place, "more than %d bytes", BACKUP_TEXT_MAX - 1);
+    memcpy((char *)&r->file->backup + v->field->arg, v->text, strlen(v->text) + 1);
+    return 0;
 }
 
-static int read_registry(struct service_reader *r, const struct place *p, void *into)
-{
-    return read_note(r, p, r->file->backup.registry);
-}
-
-static int read_time(struct service_reader *r, const struct place *p, void *into)
-{
-    return read_note(r, p, r->file->backup.time);
-}
-
-static int read_backup(struct service_reader *r, const struct place *p, void *into)
-{
-    static const struct field fields[] = {
-        {"registry", read_registry, NULL}, {"time", read_time, NULL}, {NULL, NULL, NULL}};
-    static const struct field_table table = {"a backup", 1, fields};
-    if (!json_is_object(p->value))
-        return place_refuse(&r->text, p, ERR_BADARG, "{\"registry\": ID, \"time\": TIME} is expected");
-    return fields_read(r, p, &table, into);
-}
-
-#define INTO_SERVICE "put it into the service that it is for"
-
-static const struct field file_fields[] = {
-    {"service", read_service, NULL}, {"services", read_services, NULL}, {"backup", read_backup, NULL},
-    {"check", NULL, INTO_SERVICE},   {"checks", NULL, INTO_SERVICE},    {NULL, NULL, NULL},
+static const struct field backup_rows[] = {
+    {"registry", FIELD_STRING, store_backup, .arg = offsetof(struct service_file_backup, registry)},
+    {"time", FIELD_STRING, store_backup, .arg = offsetof(struct service_file_backup, time)},
 };
-static const struct field_table file_table = {"a service file", 0, file_fields};
+static const struct field_table backup_table = {"a backup", backup_rows, FIELD_COUNT(backup_rows)};
+
+static const struct field file_rows[] = {
+    {"service", FIELD_ANY, .store = read_service},
+    {"services", FIELD_ANY, .store = read_services},
+    {"backup", FIELD_OBJECT, .members = &backup_table, .hint = "{\"registry\": ID, \"time\": TIME}"},
+    {"check", FIELD_REFUSED, .hint = "put it into the service that it is for"},
+    {"checks", FIELD_REFUSED, .hint = "put it into the service that it is for"},
+};
+static const struct field_table file_table = {"a service file", file_rows, FIELD_COUNT(file_rows)};
 
 /* ── the whole ── */
 
@@ -110,17 +217,18 @@ static int compare_pointers(const void *a, const void *b)
 static int refuse_twins(struct service_reader *r)
 {
     size_t n = r->file->n;
-    const struct service_file_item **sorted = arena_zalloc(&r->arena, (n + 1) * sizeof(struct service_file_item *));
+    const struct service_file_item **sorted =
+        arena_zalloc(&r->decoder.arena, (n + 1) * sizeof(struct service_file_item *));
     if (sorted == NULL)
-        return reader_nomem(r);
+        return decoder_nomem(&r->decoder);
     for (size_t i = 0; i < n; i++)
         sorted[i] = &r->file->items[i];
     qsort(sorted, n, sizeof(struct service_file_item *), compare_pointers);
     for (size_t i = 1; i < n; i++)
         if (service_file_compare(sorted[i - 1], sorted[i]) == 0)
-            return err_set(r->text.err, ERR_BADARG, "%s:%u: instance \"%s\" of service \"%s\" is in line %u already",
-                           r->text.label, sorted[i]->line, sorted[i]->desc->id, sorted[i]->service,
-                           sorted[i - 1]->line);
+            return err_set(r->decoder.text.err, ERR_BADARG,
+                           "%s:%u: instance \"%s\" of service \"%s\" is in line %u already", r->decoder.text.label,
+                           sorted[i]->line, sorted[i]->desc->id, sorted[i]->service, sorted[i - 1]->line);
     return 0;
 }
 
@@ -128,22 +236,22 @@ int service_file_parse(const char *text, size_t len, const struct service_file_o
                        struct buf *warnings, struct err *e)
 {
     struct service_reader r = {
-        .text = {.label = o->label, .text = text, .warnings = warnings, .err = e}, .options = o, .file = out};
+        .decoder.text = {.label = o->label, .text = text, .warnings = warnings, .err = e}, .options = o, .file = out};
     struct place whole;
     *out = (struct service_file){.n = 0};
     size_t size_max = o->size_max > 0 ? o->size_max : SERVICE_FILE_MAX;
     if (len > size_max)
         return err_set(e, ERR_LIMIT, "%s: more than %zu bytes", o->label, size_max);
-    int rc = place_text_read(&r.text, len, &whole);
+    int rc = place_text_read(&r.decoder.text, len, &whole);
     if (rc != 0)
         return rc;
-    rc = fields_read(&r, &whole, &file_table, NULL);
+    rc = fields_decode(&r.decoder, &whole, &file_table, &r);
     if (rc == 0)
         rc = refuse_twins(&r);
     if (rc != 0)
         service_file_fini(out);
-    arena_fini(&r.arena);
-    place_text_fini(&r.text);
+    arena_fini(&r.decoder.arena);
+    place_text_fini(&r.decoder.text);
     return rc;
 }
 

@@ -86,7 +86,23 @@ void place_text_fini(struct place_text *t)
 
 struct place_walk place_walk(const struct place *in)
 {
-    return (struct place_walk){.in = in, .at = in->at + 1, .member = json_object_iter(in->value)};
+    return (struct place_walk){
+        .in = in, .at = in->at != NULL ? in->at + 1 : NULL, .member = json_object_iter(in->value)};
+}
+
+/* Returns the start of the next value in the text, and moves past it. */
+static const char *advance_text(struct place_walk *w)
+{
+    const char *at = skip_blanks(w->at);
+    if (*at == ',')
+        at = skip_blanks(at + 1);
+    if (json_is_object(w->in->value)) {
+        at = skip_blanks(skip_string(at));
+        must(*at == ':');
+        at = skip_blanks(at + 1);
+    }
+    w->at = skip_value(at);
+    return at;
 }
 
 bool place_next(struct place_walk *w, struct place *out)
@@ -95,21 +111,14 @@ bool place_next(struct place_walk *w, struct place *out)
     *out = (struct place){.up = w->in, .index = w->index};
     if (json_is_object(in) ? w->member == NULL : w->index >= json_array_size(in))
         return false;
-    const char *at = skip_blanks(w->at);
-    if (*at == ',')
-        at = skip_blanks(at + 1);
     if (json_is_object(in)) {
         out->key = json_object_iter_key(w->member);
         out->value = json_object_iter_value(w->member);
         w->member = json_object_iter_next(in, w->member);
-        at = skip_blanks(skip_string(at));
-        must(*at == ':');
-        at = skip_blanks(at + 1);
     } else {
         out->value = json_array_get(in, w->index);
     }
-    out->at = at;
-    w->at = skip_value(at);
+    out->at = w->at != NULL ? advance_text(w) : NULL;
     w->index++;
     return true;
 }
@@ -165,6 +174,8 @@ int place_refuse(struct place_text *t, const struct place *p, int code, const ch
     vsnprintf(why, sizeof(why), fmt, args);
     va_end(args);
     write_path(p, path);
+    if (p->at == NULL)
+        return err_set(t->err, code, "%s: %s%s", t->label, path, why);
     return err_set(t->err, code, "%s:%u: %s%s", t->label, place_line(t, p), path, why);
 }
 

@@ -3,7 +3,7 @@
  *     web.json:12: services[1].tags[0]: a text is expected
  *
  * jansson reads the text and keeps no positions; these walks go through its tree and the text side by side.
- * Private to config/. */
+ * For a tree without its text, start from a place that has only `value`. Errors then have no line number. */
 #ifndef SERVICEFILE_JSON_POS_H
 #define SERVICEFILE_JSON_POS_H
 

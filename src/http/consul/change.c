@@ -1,6 +1,6 @@
 /* What changes or ends a registration that is there, found by one of Consul's ids. */
 #include "http/consul/consul.h"
-#include "http/consul/decode.h"
+#include "http/consul/draft.h"
 
 #include <stdio.h>
 #include <stdlib.h>

@@ -7,7 +7,7 @@
  * What can go wrong: what Consul refuses (400, its words), a service that the token may not write (403), a store that
  * does not answer (500). */
 #include "http/consul/consul.h"
-#include "http/consul/decode.h"
+#include "http/consul/draft.h"
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -106,7 +106,7 @@ static bool may_use_ids(struct http_call *call, const struct consul_draft *d, co
     bool may = old == NULL || http_may(call, RIGHT_WRITE, old->service->name);
     for (size_t k = 0; may && k < d->n_checks; k++) {
         uint16_t ignored;
-        const char *id = d->checks[k].id;
+        const char *id = d->checks[k].is_registered ? NULL : d->checks[k].id;
         const struct instance *i = id != NULL ? http_ids_check(call->server->ids, id, &ignored) : NULL;
         may = i == NULL || http_may(call, RIGHT_WRITE, i->service->name);
     }
@@ -130,7 +130,6 @@ static bool remember_old(struct http_call *call, struct registering *r, const st
 
 static enum http_outcome submit(struct http_call *call, struct consul_draft *d, const char *address, bool is_catalog)
 {
-    struct err e;
     struct description *desc;
     if (!http_may(call, RIGHT_WRITE, d->service))
         return http_fail(call, 403, "Permission denied");
@@ -140,8 +139,8 @@ static enum http_outcome submit(struct http_call *call, struct consul_draft *d, 
     call->state = r;
     call->free_state = free;
     d->apart = r->is_apart ? call->server->node : NULL;
-    if (service_name_check(d->service, &e) != 0 || consul_draft_build(d, call->server, address, &desc, &e) != 0)
-        return bad(call, &e);
+    if (service_name_check(d->service, &d->error) != 0 || consul_draft_build(d, call->server, address, &desc) != 0)
+        return bad(call, &d->error);
     r->initial = d->initial;
     r->is_catalog = is_catalog;
     snprintf(r->service, sizeof(r->service), "%s", d->service);
@@ -180,14 +179,14 @@ static const char *default_address(const struct http_call *call)
 enum http_outcome consul_register(struct http_call *call)
 {
     struct consul_draft d;
-    struct err e;
     if (is_answered(call))
         return go_on(call);
     json_t *json = consul_body(call);
     if (json == NULL)
         return HTTP_REPLIED;
-    enum http_outcome out =
-        consul_draft_read(&d, json, "name", &e) == 0 ? submit(call, &d, default_address(call), false) : bad(call, &e);
+    consul_draft_init(&d);
+    int rc = consul_draft_read(&d, json, "name");
+    enum http_outcome out = rc == 0 ? submit(call, &d, default_address(call), false) : bad(call, &d.error);
     consul_draft_fini(&d);
     json_decref(json);
     return out;
@@ -195,18 +194,18 @@ enum http_outcome consul_register(struct http_call *call)
 
 /* ── checks of a service that is there ── */
 
-static enum http_outcome resubmit(struct http_call *call, const struct instance *i, const json_t *check, int without)
+static enum http_outcome resubmit(struct http_call *call, const struct instance *i, json_t *check, int without)
 {
     struct consul_draft d;
-    struct err e = {.code = ERR_NOMEM, .text = "out of memory"};
+    consul_draft_init(&d);
     int rc = consul_draft_take(&d, i);
     if (rc == 0 && check != NULL)
-        rc = consul_draft_add_check(&d, check, &e);
+        rc = consul_draft_add_check(&d, check);
     if (rc == 0 && without >= 0) {
         d.n_checks--;
         memmove(&d.checks[without], &d.checks[without + 1], (d.n_checks - (size_t)without) * sizeof(*d.checks));
     }
-    enum http_outcome out = rc == 0 ? submit(call, &d, NULL, false) : bad(call, &e);
+    enum http_outcome out = rc == 0 ? submit(call, &d, NULL, false) : bad(call, &d.error);
     consul_draft_fini(&d);
     return out;
 }
@@ -257,9 +256,17 @@ enum http_outcome consul_check_deregister(struct http_call *call)
 
 /* ── catalog/register: an instance on a node that has no agent ── */
 
-/* The status that somebody else found out. Nobody here checks, so one that is not passing is a check that waits long
- * for a report. */
-static int take_status(struct consul_draft *d, json_t *body, struct err *e)
+static bool has_check_type(const json_t *check)
+{
+    static const char *const keys[] = {"http", "tcp", "grpc"};
+    for (size_t i = 0; i < FIELD_COUNT(keys); i++)
+        if (json_string_length(consul_member(check, keys[i])) > 0)
+            return true;
+    return false;
+}
+
+/* A catalog check reports the result of an external probe. Unless it is passing, a long TTL check stores its status. */
+static int take_status(struct consul_draft *d, json_t *body)
 {
     json_t *check = consul_member(body, "check"), *list = consul_member(body, "checks");
     if (check == NULL)
@@ -267,36 +274,36 @@ static int take_status(struct consul_draft *d, json_t *body, struct err *e)
     const char *status = json_string_value(consul_member(check, "status"));
     if (status == NULL || strcmp(status, "passing") == 0)
         return 0;
-    json_t *ttl = json_copy(check);
-    int rc = ttl == NULL || json_object_set_new(ttl, "TTL", json_string("24h")) != 0 ? ERR_NOMEM : 0;
-    if (rc == 0)
-        rc = consul_draft_add_check(d, ttl, e);
-    json_decref(ttl);
-    return rc;
+    if (!has_check_type(check)) {
+        (void)json_object_del(check, "Interval"); /* it describes the external probe, and may be absent */
+        if (json_object_set_new(check, "TTL", json_string("24h")) != 0)
+            return decoder_nomem(&d->decoder);
+    }
+    return consul_draft_add_check(d, check);
 }
 
 enum http_outcome consul_catalog_register(struct http_call *call)
 {
     const char *node = NULL, *address = NULL;
-    struct consul_draft d = {.service = NULL};
-    struct err e = {.code = ERR_NOMEM, .text = "out of memory"};
+    struct consul_draft d;
     if (is_answered(call))
         return go_on(call);
     json_t *json = consul_body(call);
     if (json == NULL)
         return HTTP_REPLIED;
+    consul_draft_init(&d);
     json_t *service = consul_member(json, "service");
-    int rc = consul_text(json, "node", &node, &e);
-    rc = rc == 0 ? consul_text(json, "address", &address, &e) : rc;
+    int rc = consul_text(json, "node", &node, &d.error);
+    rc = rc == 0 ? consul_text(json, "address", &address, &d.error) : rc;
     if (rc == 0 && (node == NULL || address == NULL))
-        rc = err_set(&e, ERR_BADARG, "Must provide node and address");
+        rc = err_set(&d.error, ERR_BADARG, "Must provide node and address");
     if (rc == 0 && !json_is_object(service))
-        rc = err_set(&e, ERR_BADARG, "Must provide a service: a node alone is not kept here");
-    rc = rc == 0 ? consul_draft_read(&d, service, "service", &e) : rc;
-    rc = rc == 0 ? take_status(&d, json, &e) : rc;
+        rc = err_set(&d.error, ERR_BADARG, "Must provide a service: a node alone is not kept here");
+    rc = rc == 0 ? consul_draft_read(&d, service, "service") : rc;
+    rc = rc == 0 ? take_status(&d, json) : rc;
     if (rc == 0 && strcmp(node, call->server->node) != 0)
         d.node = node;
-    enum http_outcome out = rc == 0 ? submit(call, &d, address, true) : bad(call, &e);
+    enum http_outcome out = rc == 0 ? submit(call, &d, address, true) : bad(call, &d.error);
     consul_draft_fini(&d);
     json_decref(json);
     return out;

@@ -7,6 +7,7 @@ import pytest
 pytest.importorskip("grpc", reason="apt-get install python3-grpcio")
 
 from grpc_health import NOT_SERVING, SERVING, HealthTarget  # noqa: E402
+from http_client import register  # noqa: E402
 from listing import check, state  # noqa: E402
 from waiting import wait_until  # noqa: E402
 
@@ -45,12 +46,27 @@ def test_servers_that_know_no_health(server):
         probed(s, t.port, "grpc:// interval=1h", ("critical", "the server has no grpc.health.v1"))
 
 
-def test_tls(server, tmp_path):
+def self_signed_certificate(tmp_path):
     files = str(tmp_path / "cert.pem"), str(tmp_path / "key.pem")
     subprocess.run(["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes",
                     "-days", "2", "-subj", "/CN=test", "-addext", "subjectAltName=IP:127.0.0.1", "-keyout", files[1],
                     "-out", files[0]],
                    check=True, capture_output=True)
+    return files
+
+
+def test_tls_skip_verify_is_honoured_over_http(server, tmp_path):
+    s = server()
+    with HealthTarget(certificate=self_signed_certificate(tmp_path)) as t:
+        grpc = {"GRPC": f"127.0.0.1:{t.port}", "GRPCUseTLS": True, "Interval": "1h", "Timeout": "20s"}
+        assert register(s, "web", ID="a", Address="10.0.0.1", Check={**grpc, "TLSSkipVerify": True}) == 200
+        assert register(s, "web", ID="b", Address="10.0.0.2", Check={**grpc, "TLSSkipVerify": False}) == 200
+        wait_until(lambda: "starting" not in (state(s, "web", "a"), state(s, "web", "b")), what="both results")
+        assert s.ask("web.service.local") == ["10.0.0.1"]
+
+
+def test_tls(server, tmp_path):
+    files = self_signed_certificate(tmp_path)
     with HealthTarget(certificate=files) as t:
         s = server(options={"health.ca_file": files[0]})
         probed(s, t.port, "grpcs:// interval=1h", ("passing", "SERVING"))

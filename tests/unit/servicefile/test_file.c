@@ -252,6 +252,7 @@ static void a_zero_byte(void **state)
 static void forms_that_are_none(void **state)
 {
     refuses("{\"service\": []}", "web.json:1: service: an object is expected; \"services\" takes a list");
+    refuses("{\"service\": \"\"}", "web.json:1: service: an object is expected; \"services\" takes a list");
     refuses("{\"services\": 1}",
             "web.json:1: services: a list of services, or {\"NAME\": [its instances]} is expected");
     refuses("{\n\"servics\": []}", "web.json:2: servics: unknown key of a service file; did you mean \"service\"?");
@@ -303,7 +304,7 @@ static void instances_that_are_wrong(void **state)
             "web.json:3: services[0].meta.a=: metadata key \"a=\": printable ASCII without '=' is expected");
     refuses(ONE("\"weight\": 0"), "web.json:3: services[0].weight: WEIGHT \"0\": a number from 1 to 65535 is expected");
     refuses(ONE("\"weight\": 1, \"weights\": {\"passing\": 1}"),
-            "web.json:3: services[0].weights.passing: the weight is given twice, by \"weight\" and by \"weights\"");
+            "web.json:3: services[0].weights.passing: the weight is already set by another key");
     refuses(ONE("\"weights\": {\"passing\": 0}"),
             "web.json:3: services[0].weights.passing: WEIGHT \"0\": a number from 1 to 65535 is expected");
     refuses(ONE("\"priority\": 70000"),
@@ -314,7 +315,7 @@ static void instances_that_are_wrong(void **state)
     refuses(ONE("\"ports\": [1]"),
             "web.json:3: services[0].ports[0]: {\"name\": \"http\", \"port\": 8080} is expected");
     refuses(ONE("\"region\": \"a\", \"locality\": {\n\"region\": \"a\"}"),
-            "web.json:4: services[0].locality.region: the region is given twice, by \"region\" and by \"locality\"");
+            "web.json:4: services[0].locality.region: the region is already set by another key");
     refuses(ONE("\"locality\": \"a\""), "web.json:3: services[0].locality: {\"region\": \"NAME\"} is expected");
     refuses(ONE("\"region\": \"a b\", \"tags\": [\"x\"]"), "web.json:3: services[0].region: region \"a b\": a name is "
                                                            "1 to 63 letters, digits, '-', '_' and '.', beginning and "
@@ -326,14 +327,13 @@ static void instances_that_are_wrong(void **state)
             "expected, no "
             "name of a host");
     refuses(ONE("\"lease\": \"soon\""),
-            "web.json:3: services[0].lease: \"soon\" is no duration; \"500ms\", \"10s\" or \"1m30s\" are some");
+            "web.json:3: services[0].lease: invalid duration \"soon\" (examples: 500ms, 10s, 1m30s)");
     refuses(ONE("\"meta\": {\"k\": \"]}\\\"\\\\\", \"\\\"\": \"{\"},\n\"weight\": -1"),
             "web.json:4: services[0].weight: WEIGHT \"-1\": a number from 1 to 65535 is expected");
     refuses(ONE("\"prots\": {}"), "web.json:3: services[0].prots: unknown key of a service; did you mean \"ports\"?");
     refuses(ONE("\"Port\": 2"), "web.json:3: services[0].Port: given twice; it is the same key as \"port\"");
     refuses(ONE("\"socket_path\": \"/x\""),
-            "web.json:3: services[0].socket_path: an instance has an address and a port; a "
-            "socket of one machine cannot be found by DNS");
+            "web.json:3: services[0].socket_path: Unix sockets are not supported; use an address and a port");
     refuses("{\"services\": {\"web_a\": [{\"address\": \"1.1.1.1\", \"port\": 1, \"id\": \"x\"}],\n"
             "\"Web-A\": [{\"address\": \"1.1.1.1\", \"port\": 2, \"id\": \"X\"}]}}",
             "web.json:2: instance \"X\" of service \"Web-A\" is in line 1 already");
@@ -353,35 +353,31 @@ static void checks_that_are_wrong(void **state)
         ONE("\"checks\": [\"tcp://:1\",\n\"tcp://:0\"]"),
         "web.json:4: services[0].checks[1]: check \"tcp://:0\": a port from 1 to 65535 is expected after the colon");
     refuses(CHECK("\"http\": \"http://:1/ interval=1s\""),
-            "web.json:3: services[0].check.http: \"http://:1/ interval=1s\": one word without blanks is expected");
+            "web.json:3: services[0].check.http: \"http://:1/ interval=1s\": spaces are not allowed");
     refuses(CHECK("\"http\": \"ftp://x\""),
             "web.json:3: services[0].check.http: \"ftp://x\": http://... or https://... is expected");
-    refuses(
-        CHECK("\"http\": \"http://:1/\",\n\"method\": \"POST\""),
-        "web.json:4: services[0].check.method: \"POST\": checks send GET; for another request define a [script NAME]");
+    refuses(CHECK("\"http\": \"http://:1/\",\n\"method\": \"POST\""),
+            "web.json:4: services[0].check.method: HTTP checks send a plain GET; configure a [script NAME] for other "
+            "requests");
     refuses(CHECK("\"http\": \"http://:1/\", \"header\": {\"a\": [\"b\"]}"),
-            "web.json:3: services[0].check.header: http checks send a plain GET: for another request define a [script "
-            "NAME]");
-    refuses(
-        CHECK("\"args\": [\"/bin/x\"]"),
-        "web.json:3: services[0].check.args: a file cannot bring a command: define [script NAME] in the configuration "
-        "and write \"check\": \"script:NAME\"");
+            "web.json:3: services[0].check.header: HTTP checks send a plain GET; configure a [script NAME] for other "
+            "requests");
+    refuses(CHECK("\"args\": [\"/bin/x\"]"),
+            "web.json:3: services[0].check.args: Scripts are disabled in definitions: configure [script NAME], and use "
+            "the check \"script:NAME\" in a service file");
     refuses(CHECK("\"ScriptArgs\": [\"/bin/x\"]"),
-            "web.json:3: services[0].check.ScriptArgs: a file cannot bring a command: define [script NAME] in the "
-            "configuration and write \"check\": \"script:NAME\"");
+            "web.json:3: services[0].check.ScriptArgs: Scripts are disabled in definitions: configure [script NAME], "
+            "and use the check \"script:NAME\" in a service file");
     refuses(CHECK("\"udp\": \":1\""),
-            "web.json:3: services[0].check.udp: no such check here: there are \"http\", \"tcp\", \"grpc\" "
-            "or \"ttl\", and \"script:NAME\"");
+            "web.json:3: services[0].check.udp: unsupported check type; use \"http\", \"tcp\", \"grpc\" or \"ttl\"");
     refuses(CHECK("\"tcp\": \":1\", \"intervall\": \"1s\""),
             "web.json:3: services[0].check.intervall: unknown key of a check; did you mean \"interval\"?");
     refuses(CHECK("\"tcp\": \":1\", \"interval\": 10"),
             "web.json:3: services[0].check.interval: a text in quotes is expected");
-    refuses(
-        CHECK("\"tcp\": \":1\", \"interval\": \"1m30\""),
-        "web.json:3: services[0].check.interval: \"1m30\" is no duration; \"500ms\", \"10s\" or \"1m30s\" are some");
-    refuses(
-        CHECK("\"tcp\": \":1\", \"interval\": \"1.0005s\""),
-        "web.json:3: services[0].check.interval: \"1.0005s\" is no duration; \"500ms\", \"10s\" or \"1m30s\" are some");
+    refuses(CHECK("\"tcp\": \":1\", \"interval\": \"1m30\""),
+            "web.json:3: services[0].check.interval: invalid duration \"1m30\" (examples: 500ms, 10s, 1m30s)");
+    refuses(CHECK("\"tcp\": \":1\", \"interval\": \"1.0005s\""),
+            "web.json:3: services[0].check.interval: invalid duration \"1.0005s\" (examples: 500ms, 10s, 1m30s)");
     refuses(CHECK("\"tcp\": \":1\", \"success_before_passing\": \"2 remove=1m\""),
             "web.json:3: services[0].check.success_before_passing: 2 remove=1m: a number from 0 to 100 is expected");
     refuses(CHECK("\"ttl\": \"10s\", \"interval\": \"10s\""),

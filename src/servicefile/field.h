@@ -1,0 +1,77 @@
+/* Decodes JSON objects according to tables of fields.
+ *
+ * Strict mode is for files, which people write: unknown and repeated keys are errors, and ignored keys are warnings.
+ * Lenient mode is for HTTP clients, which serialise whole structs: it skips such keys as well as false, [] and {}, and
+ * accepts durations in nanoseconds. In both modes null means "not set", as does "" for a string or a duration.
+ *
+ * Functions that return int return 0, or ERR_BADARG, ERR_LIMIT or ERR_NOMEM with a message in decoder.text.err. */
+#ifndef SERVICEFILE_FIELD_H
+#define SERVICEFILE_FIELD_H
+
+#include "base/arena.h"
+#include "servicefile/json_pos.h"
+
+#define FIELDS_MAX 64 /* rows in one table */
+
+struct decoder {
+    struct place_text text;
+    struct arena arena; /* decoded values point into this or into the JSON; the caller frees both */
+    bool is_lenient;
+    const struct field *warned[FIELDS_MAX]; /* each ignored field is reported only once */
+    size_t n_warned;
+};
+
+enum field_type {
+    FIELD_IGNORED,
+    FIELD_REFUSED, /* an error unless it is a zero value or equals `allowed` */
+    FIELD_STRING,
+    FIELD_NUMBER, /* an integer, or a string that the consumer validates */
+    FIELD_FLAG,   /* stored only if it is true */
+    FIELD_DURATION,
+    FIELD_OBJECT, /* its `members` are decoded into the same target */
+    FIELD_ANY,    /* the callback decodes the JSON value */
+};
+
+struct field_value {
+    const struct field *field;
+    struct place place;
+    const char *text; /* a scalar in the syntax of REGISTER; NULL if it is not set */
+    uint64_t ms;      /* the value of a duration */
+};
+
+struct field {
+    const char *key;
+    enum field_type type;
+    /* Without a callback, the value is copied to the struct field_value at offset `arg` of the target. */
+    int (*store)(struct decoder *d, const struct field_value *v, void *target);
+    size_t arg;
+    const char *hint; /* for error messages: the reason for a refusal, or the expected form */
+    const char *allowed;
+    const struct field_table *members;
+    bool is_http_only;    /* strict mode treats it as FIELD_IGNORED */
+    const char *option;   /* in a check: the option of the check spec that it sets */
+    unsigned check_types; /* in a check: bits of the types that it applies to, besides those that have `option` */
+};
+
+struct field_table {
+    const char *what; /* for error messages, such as "a service" */
+    const struct field *rows;
+    size_t n_rows;
+};
+#define FIELD_COUNT(rows) (sizeof(rows) / sizeof((rows)[0]))
+
+/* Compares without regard to case and '_', because Consul's API has ServiceID where its files have service_id. */
+bool field_key_equals(const char *a, const char *b);
+/* Decodes the members of an object in their order. */
+int fields_decode(struct decoder *d, const struct place *object, const struct field_table *table,
+                  void *target) MUST_CHECK;
+/* Sets v->text and v->ms from the scalar at v->place. */
+int field_parse(struct decoder *d, enum field_type type, struct field_value *v) MUST_CHECK;
+void field_warn_ignored(struct decoder *d, const struct field_value *v);
+
+#define decoder_refuse(d, place, ...) place_refuse(&(d)->text, place, ERR_BADARG, __VA_ARGS__)
+int decoder_nomem(struct decoder *d);
+/* Copies a string to the arena. */
+int decoder_copy(struct decoder *d, const char *text, const char **out) MUST_CHECK;
+
+#endif
