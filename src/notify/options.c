@@ -7,8 +7,9 @@
 
 #define AT(field)      .offset = offsetof(struct config_notify, field)
 #define LIST_AT(field) AT(field), .count_offset = offsetof(struct config_notify, n_##field)
-#define URL_CHARS      "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-._~:/?#[]@!$&'()*+,;=%" /* RFC 3986 */
-#define DAY_MIN        (24 * 60)
+/* RFC 3986 */
+#define URL_CHARS "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-._~:/?#[]@!$&'()*+,;=%"
+#define DAY_MIN   (24 * 60)
 
 const char *const config_event_words[] = {"critical", "expired", "flapping", "passing",  "gone",
                                           "empty",    "back",    "degraded", "restored", NULL},
