@@ -11,6 +11,17 @@ struct loop_time {
     uint64_t wall_us; /* since 1970 */
 };
 
+static inline uint64_t clock_earlier(uint64_t a, uint64_t b)
+{
+    return a < b ? a : b;
+}
+
+/* Converts a deadline between two clocks, given the current time on each. UINT64_MAX (never) is preserved. */
+static inline uint64_t clock_convert(uint64_t deadline, uint64_t from_now, uint64_t to_now)
+{
+    return deadline == UINT64_MAX ? deadline : to_now + (deadline > from_now ? deadline - from_now : 0);
+}
+
 #define CLOCK_TEXT_MAX 40
 enum clock_form {
     CLOCK_SHORT, /* "Dec 19 21:30:14" */

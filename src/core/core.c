@@ -511,11 +511,6 @@ void core_turn(struct core *c, const struct loop_time *t)
     start_probes(c, t);
 }
 
-static uint64_t earlier(uint64_t a, uint64_t b)
-{
-    return a < b ? a : b;
-}
-
 uint64_t core_next_ms(const struct core *c)
 {
     if (c->retry_ms != 0)
@@ -523,6 +518,6 @@ uint64_t core_next_ms(const struct core *c)
     struct event news;
     if (c->has_work || (c->parts.residents != NULL && residents_next(c->parts.residents, &news)))
         return 0;
-    uint64_t next = earlier(registry_next_ms(c->parts.registry), publish_next_ms(c->parts.publisher));
-    return earlier(next, health_next_ms(c->parts.health));
+    uint64_t next = clock_earlier(registry_next_ms(c->parts.registry), publish_next_ms(c->parts.publisher));
+    return clock_earlier(next, health_next_ms(c->parts.health));
 }

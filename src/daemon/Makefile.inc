@@ -5,13 +5,12 @@ libdaemon_a_SOURCES = \
 	src/daemon/confine.c \
 	src/daemon/inputs.c \
 	src/daemon/inputs.h \
-	src/daemon/join.c \
 	src/daemon/metrics.c \
+	src/daemon/modules.c \
+	src/daemon/modules.h \
 	src/daemon/reload.c \
 	src/daemon/schema.c \
 	src/daemon/schema.h \
-	src/daemon/self_check.c \
-	src/daemon/self_check.h \
 	src/daemon/server.c \
 	src/daemon/server.h \
 	src/daemon/storage.c \
@@ -26,11 +25,11 @@ libdaemon_a_SOURCES = \
 
 sbin_PROGRAMS += rollcalld
 rollcalld_SOURCES = src/daemon/main.c
-rollcalld_LDADD = libdaemon.a $(IO_LIBS) libdaemon.a $(IO_LIBS)
+rollcalld_LDADD = libdaemon.a $(IO_LIBS)
 
 # `make documents` regenerates the sample configuration and the generated parts of the man pages in the source tree.
 check_PROGRAMS += src/daemon/docgen
-src_daemon_docgen_SOURCES = src/daemon/docgen.c src/daemon/schema.c
+src_daemon_docgen_SOURCES = src/daemon/docgen.c
 src_daemon_docgen_LDADD = $(rollcalld_LDADD)
 
 documents: src/daemon/docgen$(EXEEXT)

@@ -6,6 +6,7 @@
 #include <unistd.h>
 
 #include "base/log.h"
+#include "notify/io/notifier.h"
 #include "notify/options.h"
 #include "sys/privileges.h"
 #include "sys/sandbox.h"

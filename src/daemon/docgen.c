@@ -1,16 +1,22 @@
 /* Writes the documents that are generated from the tables of options, of HTTP's routes and of metrics:
  *
- *     write_documents sample             the commented sample, to standard output
- *     write_documents man FILE           FILE, with the text between its two markers written anew, to standard output
+ *     docgen sample             the commented sample, to standard output
+ *     docgen man FILE           FILE, with the text between its two markers written anew, to standard output
  *
  * Run by `make documents`; not installed. A test compares what is in the repository with what this would write. */
 #include <stdio.h>
 #include <string.h>
 
+#include "cluster/io/module.h"
 #include "daemon/schema.h"
 #include "daemon/server.h"
-#include "etcdsync/io/metrics.h"
+#include "etcdsync/io/module.h"
+#include "http/io/server.h"
 #include "http/manual.h"
+#include "nameserver/worker.h"
+#include "notify/notify.h"
+#include "protocol/io/server.h"
+#include "servicefile/io/module.h"
 #include "store/metrics.h"
 
 /* In the order of the INFO sections. */
@@ -46,7 +52,7 @@ static const struct part {
 static int write_text(struct buf *text)
 {
     if (text->failed || fwrite(text->data, 1, text->len, stdout) != text->len || fflush(stdout) != 0) {
-        fprintf(stderr, "write_documents: cannot write\n");
+        fprintf(stderr, "docgen: cannot write\n");
         return 1;
     }
     return 0;
@@ -93,11 +99,11 @@ int main(int argc, char **argv)
         FILE *page = fopen(argv[2], "re");
         status = page != NULL ? splice_page(page, &text) : 1;
         if (status != 0)
-            fprintf(stderr, "write_documents: %s cannot be read, or lacks its markers\n", argv[2]);
+            fprintf(stderr, "docgen: %s cannot be read, or lacks its markers\n", argv[2]);
         if (page != NULL)
             fclose(page);
     } else {
-        fprintf(stderr, "usage: write_documents sample | man FILE\n");
+        fprintf(stderr, "usage: docgen sample | man FILE\n");
     }
     buf_fini(&text);
     return status;

@@ -4,17 +4,13 @@
 #define DAEMON_INPUTS_H
 
 #include "config/config.h"
-#include "dns/cookie.h"
-#include "http/tokens.h"
+#include "daemon/modules.h"
 #include "publish/io/zones.h"
 
 struct inputs {
     struct config *config;
     struct names names;
-    char *password;                       /* of the protocol; NULL: none is asked for */
-    char *etcd_password;                  /* of [etcd] user; NULL: none */
-    struct cookie_secrets cookie_secrets; /* none: the server makes its own */
-    struct http_tokens *tokens;           /* of HTTP; NULL: none are asked for */
+    struct module_files files;
 };
 
 /* On failure nothing is left to free. */

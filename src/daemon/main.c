@@ -39,7 +39,7 @@ static int run(const struct options *o, struct inputs *in)
     int rc = server_start(&s, &o->source, in, o->replaces, &e);
     if (rc == 0 && server_join(&s))
         rc = server_take_over(&s, &e);
-    if (rc == 0 && s.end == SERVER_GOES_ON) {
+    if (rc == 0 && s.env.stop == STOP_NONE) {
         server_tell_ready(&s, o->ready_fd);
         if (background_fd >= 0)
             background_ready(background_fd);
@@ -54,9 +54,9 @@ static int run(const struct options *o, struct inputs *in)
         server_free(&s); /* seconds at a million instances, for what the kernel takes back at once */
     if (rc == 0)
         log_event(LOG_LEVEL_INFO, "stopped", NULL);
-    if (s.end == SERVER_IS_SUPERSEDED)
+    if (s.env.stop == STOP_SUPERSEDED)
         return EXIT_SUPERSEDED; /* to start again would take the place back, and so on */
-    return rc == 0 && s.end != SERVER_HAS_FAILED ? EXIT_SUCCESS : EXIT_FAILURE;
+    return rc == 0 && s.env.stop != STOP_FAILED ? EXIT_SUCCESS : EXIT_FAILURE;
 }
 
 static int test_or_run(struct options *o)
@@ -74,7 +74,7 @@ static int test_or_run(struct options *o)
     }
     if (rc != 0)
         return complain(&e);
-    if (is_test && services_check(in, print_wrong) != 0) {
+    if (is_test && services_check(in->config, &in->names, print_wrong) != 0) {
         inputs_free(in);
         return EXIT_FAILURE;
     }

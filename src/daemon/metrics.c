@@ -9,7 +9,7 @@
 #include "base/io/clock.h"
 #include "base/log.h"
 #include "daemon/server.h"
-#include "etcdsync/io/metrics.h"
+#include "nameserver/module.h"
 #include "store/metrics.h"
 
 struct process_values {
@@ -87,29 +87,21 @@ static const struct metric domain_rows[] = {
 };
 const struct metric_table domain_metrics = METRIC_TABLE(INFO_DNS, domain_rows);
 
-/* A cluster node answers INFO while it is joining, before its workers exist. */
-static unsigned started_workers(const struct server *s)
-{
-    unsigned n = 0;
-    while (s->workers != NULL && n < s->n_workers && s->workers[n] != NULL)
-        n++;
-    return n;
-}
-
 static void process_collect(struct server *s, struct metric_sink *sink)
 {
     struct buf cpus = {0}, dns = {0}, registry = {0}, http = {0};
-    for (unsigned i = 0, n = started_workers(s); i < n; i++)
-        if (worker_cpu(s->workers[i]) != WORKER_ANYWHERE)
-            buf_printf(&cpus, "%s%d", i > 0 ? "," : "", worker_cpu(s->workers[i]));
+    const struct nameserver *ns = s->env.nameserver;
+    for (unsigned i = 0; ns != NULL && i < ns->n_workers; i++)
+        if (worker_cpu(ns->workers[i]) != WORKER_ANYWHERE)
+            buf_printf(&cpus, "%s%d", i > 0 ? "," : "", worker_cpu(ns->workers[i]));
     sockets_text(s->sockets.dns, s->sockets.n_dns, &dns);
     sockets_text(s->sockets.registry.at, s->sockets.registry.n, &registry);
     sockets_text(s->sockets.http.at, s->sockets.http.n, &http);
     uint64_t uptime_ms = clock_mono_ms() - s->started_ms;
     struct process_values v = {
         .version = PACKAGE_VERSION,
-        .node = s->node != NULL ? node_name(s->node) : s->id,
-        .store = s->store_vtable->name,
+        .node = s->env.node_name,
+        .store = s->env.store_vtable->name,
         .config_file = s->source.path,
         .cpus = buf_cstr(&cpus),
         .dns = buf_cstr(&dns),
@@ -118,13 +110,13 @@ static void process_collect(struct server *s, struct metric_sink *sink)
         .pid = (uint64_t)getpid(),
         .uptime_s = uptime_ms / 1000,
         .start_ms = clock_wall_us() / 1000 - uptime_ms,
-        .workers = s->n_workers,
+        .workers = s->env.n_workers,
         .reloads = s->reloads,
         .failed_reloads = s->failed_reloads,
         .is_dev = s->source.is_dev,
-        .is_ready = server_is_unready(s) == NULL,
+        .is_ready = modules_status(&s->modules).not_ready == NULL,
     };
-    turn_counts(s->turn, &v.loop);
+    turn_counts(s->env.turn, &v.loop);
     v.durations = (struct metric_histogram){turn_lengths_ms, v.loop.by_length, TURN_LENGTHS, v.loop.sum_ms};
     metrics_emit(sink, &process_metrics, &v);
     buf_fini(&cpus);
@@ -133,38 +125,14 @@ static void process_collect(struct server *s, struct metric_sink *sink)
     buf_fini(&http);
 }
 
-void server_collect(void *arg, struct metric_sink *sink)
+void server_collect(void *env, struct metric_sink *sink)
 {
-    struct server *s = arg;
+    struct server *s = CONTAINER_OF(env, struct server, env);
     process_collect(s, sink);
     metrics_emit(sink, &domain_metrics, s->inputs->config);
-    answers_collect(s->answers, s->n_workers, sink);
-    workers_collect(s->workers, started_workers(s), sink);
-    publish_collect(s->publisher, clock_mono_ms(), sink);
-    metrics_emit(sink, &registry_metrics, s->registry);
-    health_collect(s->health, s->kept_probes, sink);
-    hosts_collect(s->hosts, sink);
-    store_collect(s->store_vtable, s->store, s->registry_id, sink);
-
-    server_forward_collect(s, sink);
-    notify_collect(s->notifying.notify, s->notifying.is_leader, sink);
-    control_collect(s->control, sink);
-    if (s->node != NULL)
-        node_collect(s->node, sink);
-    else
-        services_collect(s->services, s->inputs->config->registry.services_dir, sink);
-    etcdsync_collect(s->imports, s->exports, sink);
-    httpd_collect(s->httpd, sink);
-}
-
-const char *server_is_unready(void *arg)
-{
-    const struct server *s = arg;
-    if (s->node != NULL && !node_is_ready(s->node))
-        return "what the cluster has registered is not known yet";
-    if (!imports_is_ready(s->imports))
-        return "what others have in etcd is not known yet";
-    if (s->node != NULL && cluster_is_stale(node_cluster(s->node)))
-        return "stale: etcd does not answer, or not in time";
-    return publish_behind_since_ms(s->publisher) != 0 ? "the answers are behind: a worker stands still" : NULL;
+    modules_collect(&s->modules, &s->env, sink);
+    publish_collect(s->env.publisher, clock_mono_ms(), sink);
+    metrics_emit(sink, &registry_metrics, s->env.registry);
+    hosts_collect(s->env.hosts, sink);
+    store_collect(s->env.store_vtable, s->env.store, s->registry_id, sink);
 }

@@ -10,10 +10,9 @@
 #include <unistd.h>
 
 #include "base/log.h"
-#include "base/must.h"
 #include "daemon/server.h"
 #include "etcd/options.h"
-#include "health/options.h"
+#include "forward/io/module.h"
 #include "sys/sd_notify.h"
 
 /* Without ns_address the name servers of a domain are at the addresses that are really listened on. */
@@ -120,7 +119,7 @@ static int apply_names(struct server *s, const struct inputs *in)
                     .n_resolvers = resolvers.n},
     };
     memcpy(o.failover, c->dns.policy.failover, sizeof(o.failover));
-    return publish_configure(s->publisher, &o, turn_time(s->turn)->now_ms);
+    return publish_configure(s->env.publisher, &o, s->env.time->now_ms);
 }
 
 void server_registry_options(const struct server *s, const struct config *c, struct registry_options *out)
@@ -128,7 +127,7 @@ void server_registry_options(const struct server *s, const struct config *c, str
     *out = c->registry.options;
     out->domains = c->dns.domains;
     out->n_domains = c->dns.n_domains;
-    out->is_shared = s->store_vtable->is_shared;
+    out->is_shared = s->env.store_vtable->is_shared;
     out->lease_slack_ms = out->is_shared ? etcd_config(s->first->config)->freshness_ms : 0;
 }
 
@@ -136,7 +135,7 @@ void server_registry_options(const struct server *s, const struct config *c, str
 static int apply_registry(struct server *s, const struct inputs *in)
 {
     const struct config *c = in->config;
-    const struct loop_time *t = turn_time(s->turn);
+    const struct loop_time *t = s->env.time;
     struct effects x;
     struct registry_options options;
     server_registry_options(s, c, &options);
@@ -146,76 +145,17 @@ static int apply_registry(struct server *s, const struct inputs *in)
     for (size_t i = 0; i < c->n_services; i++)
         sections[i] = (struct service_section){.name = c->services[i].name, .policy = c->services[i].policy};
     effects_init(&x);
-    int rc = registry_configure(s->registry, &options, &c->dns.policy, sections, c->n_services, t->now_ms, &x);
+    int rc = registry_configure(s->env.registry, &options, &c->dns.policy, sections, c->n_services, t->now_ms, &x);
     if (rc == 0) {
-        core_effects(s->core, &x, t);
-        rc =
-            registry_reserve(s->registry, (const char *const *)in->names.reserved, in->names.n_reserved, t->now_ms, &x);
+        core_effects(s->env.core, &x, t);
+        rc = registry_reserve(s->env.registry, (const char *const *)in->names.reserved, in->names.n_reserved, t->now_ms,
+                              &x);
     }
     if (rc == 0)
-        core_effects(s->core, &x, t);
+        core_effects(s->env.core, &x, t);
     effects_fini(&x);
     free(sections);
     return rc;
-}
-
-void server_worker_options(struct server *s, const struct inputs *in, struct worker_options *out)
-{
-    const struct config *c = in->config;
-    memset(out, 0, sizeof(*out));
-    acl_init(&out->acl);
-    out->acl.is_for_all = c->dns.n_allow == 0;
-    for (size_t i = 0; i < c->dns.n_allow; i++)
-        must(acl_add(&out->acl, &c->dns.allow[i])); /* the list is shorter */
-    struct forward_options names;
-    forwarding_options(&s->forwarding, c, &s->sockets, out, &names);
-    out->forward.mark = s->mark;
-    resolver_configure(s->resolver, &names.table);
-    limits_options(&s->limits, in, out);
-    memcpy(s->forwarding.servers, out->forward.table.servers, sizeof(s->forwarding.servers));
-    s->forwarding.n_servers = out->forward.table.n_servers;
-    const struct forward_route *others = forward_route_find(&out->forward.table, (const uint8_t *)"", 1);
-    s->upstreams.servers = others != NULL ? others->servers : 0;
-    out->tcp = (struct tcp_options){
-        .idle_ms = c->dns.tcp_idle_ms,
-        .clients = c->dns.tcp_clients,
-        .clients_per_address = c->dns.tcp_clients_per_address,
-    };
-}
-
-static void configure_workers(struct server *s, const struct inputs *in)
-{
-    struct worker_options o;
-    server_worker_options(s, in, &o);
-    for (unsigned i = 0; i < s->n_workers; i++)
-        worker_configure(s->workers[i], &o);
-}
-
-void server_configure_workers(void *server)
-{
-    struct server *s = server;
-    configure_workers(s, s->inputs);
-}
-
-/* What cannot fail. */
-static void apply_limits(struct server *s, const struct inputs *in)
-{
-    const struct config *c = in->config;
-    struct control_limits limits = {
-        .clients = c->registry.clients,
-        .line_max = c->registry.line_max,
-        .output_max = c->registry.output_max,
-    };
-    if (s->workers != NULL)
-        configure_workers(s, in);
-    health_set_max_probes(s->health, health_config(c)->max_probes);
-    control_configure(s->control, &limits, &c->registry.options, in->password);
-    if (s->httpd != NULL) {
-        struct httpd_limits http;
-        server_http_limits(c, &http);
-        httpd_configure(s->httpd, &http, &c->registry.options, in->tokens);
-    }
-    log_set_level(c->server.log_level);
 }
 
 int server_apply(struct server *s, const struct inputs *in, struct err *e)
@@ -225,34 +165,22 @@ int server_apply(struct server *s, const struct inputs *in, struct err *e)
                        "the first [script NAME], or [notify NAME] with a program, needs a restart: the sandbox of a "
                        "server without them runs no program");
     }
-    int rc = prober_set_scripts(s->prober, in->config->scripts, in->config->n_scripts, e);
-    if (rc == 0)
-        rc = notifiers_configure(s->notifiers, in->config, e);
+    int rc = modules_configure(&s->modules, in->config, e);
     if (rc != 0)
         return rc;
-    notifying_configure(s, in->config);
     rc = apply_registry(s, in);
     if (rc == 0)
         rc = apply_names(s, in);
     if (rc != 0)
         return err_set(e, rc, "%s", err_meaning(rc));
-    apply_limits(s, in);
+    log_set_level(in->config->server.log_level);
     return 0;
-}
-
-/* By name, in the same order. */
-static bool has_same_regions(const struct config *a, const struct config *b)
-{
-    bool is_same = a->n_regions == b->n_regions;
-    for (size_t i = 0; is_same && i < a->n_regions; i++)
-        is_same = strcmp(a->regions[i].name, b->regions[i].name) == 0;
-    return is_same;
 }
 
 static int read_and_apply(struct server *s, struct err *e)
 {
     struct inputs *next;
-    if (publish_behind_since_ms(s->publisher) != 0) /* a whole world more that could not be freed */
+    if (publish_behind_since_ms(s->env.publisher) != 0) /* a whole world more that could not be freed */
         return err_set(e, ERR_UNAVAILABLE, "the answers are behind: a worker thread stands still");
     struct buf fixed;
     int rc = inputs_load(&s->source, &next, e);
@@ -273,17 +201,11 @@ static int read_and_apply(struct server *s, struct err *e)
     if (fixed.len > 0)
         log_event(LOG_LEVEL_WARN, "restart_needed", "options", buf_cstr(&fixed), NULL);
     buf_fini(&fixed);
-    server_http_look(s);
-    bool is_elsewhere = !has_same_regions(s->inputs->config, next->config);
-    forwarding_watch(&s->forwarding, next->config);
-    configure_workers(s, next); /* now names of upstreams are known that were before */
+    s->env.config = next->config;
+    modules_reloaded(&s->modules, &next->files);
     if (s->inputs != s->first)
         inputs_free(s->inputs);
     s->inputs = next;
-    if (is_elsewhere)
-        regions_look(s);
-    if (s->services != NULL)
-        services_load(s->services, next->config);
     return 0;
 }
 

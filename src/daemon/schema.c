@@ -23,16 +23,6 @@ static const struct config_requirement requirements[] = {
     {SCHEMA_ETCD, "--without-etcd", &store_section, "type", "etcd"},
 };
 
-bool config_is_cluster(const struct config *c)
-{
-    return strcmp(store_config(c)->type, "etcd") == 0;
-}
-
-bool config_uses_etcd(const struct config *c)
-{
-    return config_is_cluster(c) || etcd_config(c)->n_import > 0 || etcd_config(c)->n_export > 0;
-}
-
 static int verify(const struct draft *d, const struct config *c, struct err *e)
 {
     return etcd_config_verify(draft_section(d, &etcd_section), c, config_is_cluster(c), e);

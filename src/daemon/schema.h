@@ -8,7 +8,4 @@ enum schema_part { SCHEMA_ETCD = 1 << 0, SCHEMA_HTTP = 1 << 1 };
 
 extern const struct config_schema daemon_schema;
 
-bool config_is_cluster(const struct config *c); /* etcd is the store */
-bool config_uses_etcd(const struct config *c);  /* as the store, or for import or export */
-
 #endif

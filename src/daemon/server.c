@@ -1,9 +1,7 @@
-/* Start, run and end of the server.
+/* Starts, runs and stops the server.
  *
- * The order of the start: what can fail because of the user's files comes first (the caller has read them), then what
- * needs root (sockets, the limit of files), then root is dropped for good and the sandbox closed, and only then is
- * anything from the network looked at. The end is the start backwards: the workers first, because they read what the
- * control thread owns. */
+ * The caller has already read the configuration. The server first does what needs root (sockets, the descriptor limit,
+ * TLS keys), then drops its privileges and enters the sandbox, and only then reads from the network. */
 #include "config.h" /* _GNU_SOURCE */
 
 #include "daemon/server.h"
@@ -18,19 +16,18 @@
 #include "base/io/clock.h"
 #include "base/log.h"
 #include "core/io/log.h"
-#include "etcd/io/client.h"
-#include "etcd/io/open.h"
-#include "etcd/options.h"
+#include "core/io/probes.h"
+#include "forward/io/module.h"
 #include "health/options.h"
 #include "http/options.h"
+#include "resolver/io/cares.h"
 #include "sys/privileges.h"
 #include "sys/random.h"
 #include "sys/sd_notify.h"
 
 #define PROBE_FILES       2     /* of one probe: a script's pipe and process, or a second address that is tried */
 #define KEPT_PROBES_MAX   16384 /* connections kept between probes */
-#define BEHIND_WARN_MS    1000
-#define FILES_BESIDE      512 /* descriptors beside connections and probes */
+#define FILES_BESIDE      512   /* descriptors beside connections and probes */
 #define HOST_NAME_MAX_LEN 256
 
 static unsigned usable_cores(void)
@@ -40,87 +37,70 @@ static unsigned usable_cores(void)
     return n > 0 ? (unsigned)n : 1;
 }
 
-/* ── hooks of the core and the loop ── */
+/* ── callbacks of the modules, the core and the event loop ── */
+
+static void on_module_event(struct module_env *env, enum module_event event)
+{
+    struct server *s = CONTAINER_OF(env, struct server, env);
+    if (event == MODULE_SYNCED) {
+        server_store_presume(s);
+        ev_break(env->loop, EVBREAK_ALL); /* ends the wait in server_join */
+    }
+    modules_emit(&s->modules, event);
+}
+
+static const char *not_ready(void *env)
+{
+    return modules_status(&CONTAINER_OF(env, struct server, env)->modules).not_ready;
+}
+
+static void on_probe(void *arg, const struct probe_job *job)
+{
+    probes_run(((struct server *)arg)->env.probes, job);
+}
 
 static void on_change(void *arg, const struct effect *change)
 {
-    struct server *s = arg;
-    notices_change(s->notifying.notices, change, turn_time(s->turn)->wall_us);
-    if (s->httpd != NULL)
-        httpd_change(s->httpd, change);
-    imports_change(s->imports, change);
-    exports_change(s->exports, change);
-    regions_change(s, change);
+    modules_change(&((struct server *)arg)->modules, change);
 }
 
 static void on_changed(void *arg)
 {
-    control_changed(((struct server *)arg)->control);
+    modules_emit(&((struct server *)arg)->modules, MODULE_HISTORY_CHANGED);
 }
 
-/* A worker that stands still keeps new answers back, and the replies to writes with them. One line when it lasts, one
- * when it is over. */
-static void tell_of_behind(struct server *s)
+static bool has_stalled(void *arg)
 {
-    uint64_t since_ms = publish_behind_since_ms(s->publisher), now_ms = turn_time(s->turn)->mono_ms;
-    if (since_ms != 0 && s->behind_told_ms == 0 && now_ms - since_ms >= BEHIND_WARN_MS) {
-        s->behind_told_ms = since_ms;
-        log_event(LOG_LEVEL_WARN, "answers_behind", "retired_bytes", LOG_NUM(answers_retired(s->answers)), "why",
-                  "a worker thread stands still and may hold old answers; changes and replies to writes wait for it",
-                  NULL);
-    } else if (since_ms == 0 && s->behind_told_ms != 0) {
-        log_event(LOG_LEVEL_INFO, "answers_current", "behind_ms", LOG_NUM(now_ms - s->behind_told_ms), NULL);
-        s->behind_told_ms = 0;
-    }
+    return modules_status(&((struct server *)arg)->modules).has_stalled;
+}
+
+static void on_turn_begin(void *arg)
+{
+    modules_emit(&((struct server *)arg)->modules, MODULE_BEGIN);
 }
 
 static void on_turn_end(void *arg)
 {
     struct server *s = arg;
-    imports_turn(s->imports, !successor_has_registry(s));
-    core_turn(s->core, turn_time(s->turn));
-    notifying_turn(s);
+    modules_emit(&s->modules, MODULE_BEFORE_CORE);
+    core_turn(s->env.core, s->env.time);
+    modules_emit(&s->modules, MODULE_AFTER_CORE);
     successor_turn(s);
-    exports_turn(s->exports, s->predecessor.fd < 0 && !successor_has_registry(s));
-    if (s->node != NULL)
-        node_flush(s->node);
-    tell_of_behind(s);
-    for (unsigned i = 0; s->workers != NULL && i < s->n_workers; i++)
-        if (answers_take_news(s->answers, i))
-            worker_wake(s->workers[i]);
-    control_flush(s->control);
-    if (s->httpd != NULL)
-        httpd_flush(s->httpd);
+    modules_emit(&s->modules, MODULE_FLUSH);
 }
 
 static uint64_t on_next_ms(void *arg)
 {
     const struct server *s = arg;
-    const struct loop_time *t = turn_time(s->turn);
-    bool has_node = s->node != NULL && !successor_has_registry(s);
-    uint64_t next_ms = core_next_ms(s->core), http_ms = s->httpd != NULL ? httpd_next_ms(s->httpd) : UINT64_MAX;
-    const uint64_t others_ms[] = {
-        has_node ? node_next_ms(s->node) : UINT64_MAX,
-        imports_next_ms(s->imports),
-        exports_next_ms(s->exports),
-        notifying_next_ms(s),
-    };
-    next_ms = http_ms < next_ms ? http_ms : next_ms;
-    for (size_t i = 0; i < sizeof(others_ms) / sizeof(others_ms[0]); i++) {
-        if (others_ms[i] != UINT64_MAX) { /* from their clock to that of the leases */
-            uint64_t at_ms = t->now_ms + (others_ms[i] > t->mono_ms ? others_ms[i] - t->mono_ms : 0);
-            next_ms = at_ms < next_ms ? at_ms : next_ms;
-        }
-    }
-    return next_ms;
+    const struct loop_time *t = s->env.time;
+    return clock_earlier(core_next_ms(s->env.core), clock_convert(modules_next_ms(&s->modules), t->mono_ms, t->now_ms));
 }
 
 static void on_stop_signal(struct ev_loop *loop, struct ev_signal *w, int events)
 {
     struct server *s = w->data;
     log_event(LOG_LEVEL_INFO, "stopping", "signal", strsignal(w->signum), NULL);
-    s->end = SERVER_IS_TOLD;
-    ev_break(loop, EVBREAK_ALL);
+    module_shut_down(&s->env, STOP_SIGNAL);
 }
 
 static void on_reload_signal(struct ev_loop *loop, struct ev_signal *w, int events)
@@ -135,13 +115,14 @@ static void size_up(struct server *s)
 {
     const struct config *c = s->inputs->config;
     unsigned places = c->server.n_cpus > 0 ? (unsigned)c->server.n_cpus : usable_cores();
-    s->n_workers = c->server.workers > 0 ? c->server.workers : places;
+    s->env.n_workers = c->server.workers > 0 ? c->server.workers : places;
     uint64_t wanted = FILES_BESIDE + c->registry.clients + http_config(c)->clients +
-                      (uint64_t)s->n_workers * c->dns.tcp_clients +
+                      (uint64_t)s->env.n_workers * c->dns.tcp_clients +
                       PROBE_FILES * (uint64_t)health_config(c)->max_probes;
     uint64_t have = privileges_raise_files(wanted + KEPT_PROBES_MAX);
     /* Few servers have all the clients that they allow, so what is short is shared. */
-    s->kept_probes = have >= wanted + KEPT_PROBES_MAX || have / 2 > KEPT_PROBES_MAX ? KEPT_PROBES_MAX : have / 2;
+    s->env.max_probe_connections =
+        have >= wanted + KEPT_PROBES_MAX || have / 2 > KEPT_PROBES_MAX ? KEPT_PROBES_MAX : have / 2;
     if (have < wanted) {
         log_event(LOG_LEVEL_WARN, "few_descriptors", "have", LOG_NUM(have), "wanted", LOG_NUM(wanted), "why",
                   "connections beyond them are turned away early; raise LimitNOFILE or ulimit -n", NULL);
@@ -154,7 +135,7 @@ static int set_id(struct server *s)
     const char *id = s->inputs->config->server.id;
     if (id == NULL && gethostname(host, sizeof(host) - 1) == 0)
         id = host;
-    s->id = strdup(id != NULL ? id : "");
+    s->env.node_name = s->id = strdup(id != NULL ? id : "");
     return s->id != NULL ? 0 : ERR_NOMEM;
 }
 
@@ -162,104 +143,49 @@ static int set_id(struct server *s)
 static int make_core(struct server *s)
 {
     const struct config *c = s->inputs->config;
-    uint64_t now_ms = turn_time(s->turn)->now_ms, revision = s->store_vtable->revision(s->store);
+    uint64_t now_ms = s->env.time->now_ms, revision = s->env.store_vtable->revision(s->env.store);
     s->registry_id = random_u64();
     struct registry_options options;
     server_registry_options(s, c, &options);
-    if (revision == 0 && !s->store_vtable->is_shared)
-        revision = turn_time(s->turn)->wall_us; /* grows from run to run though nothing is kept */
+    if (revision == 0 && !s->env.store_vtable->is_shared)
+        revision = s->env.time->wall_us; /* grows from run to run though nothing is kept */
     if (s->predecessor.fd >= 0) {
         s->registry_id = s->predecessor.registry_id;
         revision = revision > s->predecessor.revision ? revision : s->predecessor.revision;
     }
-    if (answers_new(s->n_workers + 1, random_u64(), &s->answers) != 0 ||
-        registry_new(&options, &c->dns.policy, revision, random_u64(), now_ms, &s->registry) != 0 ||
-        publisher_new(s->answers, s->registry, &s->publisher) != 0 ||
+    if (answers_new(s->env.n_workers + 1, random_u64(), &s->env.answers) != 0 ||
+        registry_new(&options, &c->dns.policy, revision, random_u64(), now_ms, &s->env.registry) != 0 ||
+        publisher_new(s->env.answers, s->env.registry, &s->env.publisher) != 0 ||
         health_new(health_config(c)->max_probes, random_u64(), now_ms, &s->health) != 0 ||
-        residents_new(s->hosts, &s->residents) != 0 || changes_new(c->registry.history, revision, &s->changes) != 0)
+        residents_new(s->env.hosts, &s->residents) != 0 || changes_new(c->registry.history, revision, &s->changes) != 0)
         return ERR_NOMEM;
     struct core_parts parts = {
-        .registry = s->registry,
-        .publisher = s->publisher,
+        .registry = s->env.registry,
+        .publisher = s->env.publisher,
         .health = s->health,
         .residents = s->residents,
         .changes = s->changes,
-        .store_vtable = s->store_vtable,
-        .store = s->store,
+        .store_vtable = s->env.store_vtable,
+        .store = s->env.store,
     };
     struct core_hooks hooks = {.arg = s,
-                               .probe = server_probe,
+                               .probe = on_probe,
                                .changed = on_changed,
                                .log = journal_change,
                                .change = on_change,
-                               .is_outrun = s->node != NULL ? server_is_outrun : NULL};
-    return core_new(&parts, &hooks, &s->core);
+                               .is_outrun = s->env.store_vtable->is_shared ? has_stalled : NULL};
+    return core_new(&parts, &hooks, &s->env.core);
 }
 
-static int make_control(struct server *s)
+static int start_modules(struct server *s, enum module_stage stage, struct err *e)
 {
-    const struct config *c = s->inputs->config;
-    struct control_options o = {
-        .loop = s->loop,
-        .core = s->core,
-        .time = turn_time(s->turn),
-        .registry = &c->registry.options,
-        .version = PACKAGE_VERSION,
-        .password = s->inputs->password,
-        .cluster = s->node != NULL ? node_hooks(s->node) : NULL,
-        .notifiers = &s->notifier_hooks,
-        .notices = s->notifying.notices,
-        .notify = s->notifying.notify,
-        .collect = server_collect,
-        .collect_arg = s,
-        .limits = {.clients = c->registry.clients,
-                   .line_max = c->registry.line_max,
-                   .output_max = c->registry.output_max},
-    };
-    int rc = control_new(&o, &s->control);
-    for (size_t i = 0; rc == 0 && i < s->sockets.registry.n; i++)
-        rc = control_listen(s->control, s->sockets.registry.fds[i]);
-    return rc;
-}
-
-/* All pairs of an address are shared out, however many there are. */
-static int listen_to(struct server *s, unsigned worker, size_t dns_index)
-{
-    const struct sockets *all = &s->sockets;
-    int rc = 0;
-    for (unsigned i = worker; rc == 0 && i < all->n_pairs[dns_index]; i += s->n_workers)
-        rc = worker_listen(s->workers[worker], &all->pairs[dns_index][i], listen_is_wildcard(&all->dns[dns_index]));
-    return rc;
+    return modules_start(&s->modules, stage, &s->env, &s->inputs->files, e);
 }
 
 int server_start_workers(struct server *s, struct err *e)
 {
-    const struct config *c = s->inputs->config;
-    struct worker_options o;
-    int filled = sockets_fill(&s->sockets, e);
-    if (filled != 0)
-        return filled;
-    limits_start(&s->limits, s->loop, server_configure_workers, s);
-    forwarding_watch(&s->forwarding, c);
-    server_watch_upstreams(s);
-    server_worker_options(s, s->inputs, &o);
-    struct worker_parts parts = {
-        .wake = turn_wake, .wake_arg = s->turn, .key = random_u64(), .limited = &s->limits.limited};
-    s->workers = calloc(s->n_workers, sizeof(struct worker *));
-    if (s->workers == NULL)
-        return ERR_NOMEM;
-    for (unsigned i = 0; i < s->n_workers; i++) {
-        parts.reader = answers_reader(s->answers, i);
-        parts.cpu = c->server.n_cpus > 0 ? c->server.cpus[i % c->server.n_cpus] : WORKER_ANYWHERE;
-        int rc = worker_new(&parts, &o, &s->workers[i]);
-        for (size_t k = 0; rc == 0 && k < s->sockets.n_dns; k++)
-            rc = listen_to(s, i, k);
-        if (rc == 0)
-            rc = worker_start(s->workers[i], e);
-        if (rc != 0)
-            return rc;
-    }
-    return 0;
+    int rc = sockets_fill(&s->sockets, e);
+    return rc == 0 ? start_modules(s, MODULE_STAGE_DNS, e) : rc;
 }
 
 static void watch_signals(struct server *s)
@@ -269,96 +195,63 @@ static void watch_signals(struct server *s)
     ev_signal_init(&s->on_int, on_stop_signal, SIGINT);
     ev_signal_init(&s->on_hup, on_reload_signal, SIGHUP);
     s->on_term.data = s->on_int.data = s->on_hup.data = s;
-    ev_signal_start(s->loop, &s->on_term);
-    ev_signal_start(s->loop, &s->on_int);
-    ev_signal_start(s->loop, &s->on_hup);
+    ev_signal_start(s->env.loop, &s->on_term);
+    ev_signal_start(s->env.loop, &s->on_int);
+    ev_signal_start(s->env.loop, &s->on_hup);
 }
 
-static int make_services(struct server *s)
+static int make_loop(struct server *s)
 {
-    const struct services_parts parts = {
-        .loop = s->loop, .registry = s->registry, .core = s->core, .time = turn_time(s->turn)};
-    int rc = services_new(&parts, &s->services);
-    if (rc == 0)
-        services_load(s->services, s->inputs->config);
-    return rc;
+    struct turn_hooks hooks = {.arg = s, .begin = on_turn_begin, .end = on_turn_end, .next_ms = on_next_ms};
+    s->env.loop = ev_loop_new(EVBACKEND_EPOLL | EVFLAG_NOENV);
+    if (s->env.loop == NULL || turn_new(s->env.loop, &hooks, &s->env.turn) != 0 ||
+        hosts_new(random_u64(), clock_mono_ms(), &s->env.hosts) != 0 ||
+        resolver_new(s->env.loop, s->env.hosts, &s->env.resolver) != 0)
+        return ERR_NOMEM;
+    s->env.time = turn_time(s->env.turn);
+    return 0;
 }
 
-/* What others have in etcd, and what they get there. */
-static int make_imports(struct server *s, struct err *e)
-{
-    const struct config *c = s->inputs->config;
-    bool is_needed = etcd_config(c)->n_import + etcd_config(c)->n_export > 0;
-    int rc = is_needed ? etcd_open(s->loop, s->inputs, random_u64(), &s->etcd, e) : 0;
-    const struct imports_parts parts = {.etcd = s->etcd,
-                                        .turn = s->turn,
-                                        .registry = s->registry,
-                                        .core = s->core,
-                                        .inputs = s->inputs,
-                                        .node = s->node,
-                                        .seed = random_u64(),
-                                        .ready = server_imported,
-                                        .arg = s};
-    rc = rc == 0 ? imports_new(&parts, &s->imports) : rc;
-    if (rc == 0 && !imports_is_ready(s->imports))
-        answers_set_view(s->answers, VIEW_NONE); /* to say that a name does not exist would be believed */
-    else if (rc == 0)
-        server_store_presume(s);
-    return rc == 0 ? exports_new(&parts, &s->exports) : rc;
-}
-
-/* Everything that runs, but the workers. */
+/* Starts everything but the workers. */
 static int make_parts(struct server *s, struct err *e)
 {
-    bool is_shared = s->store_vtable->is_shared;
-    struct turn_hooks hooks = {
-        .arg = s, .begin = is_shared ? server_begin_turn : NULL, .end = on_turn_end, .next_ms = on_next_ms};
-    s->loop = ev_loop_new(EVBACKEND_EPOLL | EVFLAG_NOENV);
-    if (s->loop == NULL || turn_new(s->loop, &hooks, &s->turn) != 0 ||
-        hosts_new(random_u64(), clock_mono_ms(), &s->hosts) != 0 || resolver_new(s->loop, s->hosts, &s->resolver) != 0)
-        return ERR_NOMEM;
-    s->mark = random_u64();
-    s->forwarding =
-        (struct forwarding){.loop = s->loop, .resolved = s->hosts, .changed = server_configure_workers, .arg = s};
-    struct prober_options prober = {.loop = s->loop,
-                                    .ca_file = health_config(s->inputs->config)->ca_file,
-                                    .max_kept = s->kept_probes,
-                                    .seed = random_u64(),
-                                    .done = server_probe_done,
-                                    .arg = s};
-    int rc = set_id(s);
+    int rc = make_loop(s);
+    if (rc == 0)
+        rc = set_id(s);
     if (rc == 0)
         rc = server_store_open(s, e);
     if (rc == 0)
+        rc = start_modules(s, MODULE_STAGE_STORE, e);
+    if (rc == 0)
         rc = make_core(s);
     if (rc == 0)
-        rc = prober_new(&prober, &s->prober, e);
-    if (rc == 0)
-        rc = notifying_new(s);
-    if (rc == 0)
-        rc = make_control(s);
+        rc = start_modules(s, MODULE_STAGE_CORE, e);
     if (rc == 0)
         rc = server_apply(s, s->inputs, e);
     if (rc == 0)
         rc = server_store_load(s, e);
-    if (rc == 0) {
-        regions_look(s);
-        publish_on_spill(s->publisher, regions_spilled, s);
-    }
-    if (rc == 0 && !is_shared)
-        rc = make_services(s); /* files win over what the store holds */
     if (rc == 0)
-        rc = make_imports(s, e);
-    if (rc == 0)
-        rc = server_http_new(s, e);
-    if (rc == 0)
-        notifying_begin(s);
-    return rc;
+        rc = start_modules(s, MODULE_STAGE_RESTORED, e);
+    if (rc != 0)
+        return rc;
+    if (modules_status(&s->modules).is_syncing)
+        answers_set_view(s->env.answers, VIEW_NONE); /* SERVFAIL, because clients would cache a premature NXDOMAIN */
+    else
+        server_store_presume(s);
+    modules_emit(&s->modules, MODULE_RESTORED);
+    return 0;
 }
 
 int server_start(struct server *s, const struct config_source *src, struct inputs *in, bool replaces, struct err *e)
 {
     memset(s, 0, sizeof(*s));
+    s->env = (struct module_env){.config = in->config,
+                                 .sockets = &s->sockets,
+                                 .is_leader = true,
+                                 .upgrade = replaces ? UPGRADE_TAKING_OVER : UPGRADE_NONE,
+                                 .emit = on_module_event,
+                                 .collect = server_collect,
+                                 .not_ready = not_ready};
     s->predecessor.fd = -1;
     list_init(&s->notes);
     e->text[0] = '\0';
@@ -368,15 +261,15 @@ int server_start(struct server *s, const struct config_source *src, struct input
     size_up(s);
     int rc = server_open_sockets(s, replaces, e);
     if (rc == 0)
-        rc = server_store_find(s);
+        rc = modules_open(&s->modules, &s->env, e);
     if (rc == 0)
-        rc = server_http_secrets(s, e);
+        rc = server_store_find(s);
     if (rc == 0)
         rc = server_confine(s, e);
     if (rc == 0)
         rc = make_parts(s, e);
     if (rc == 0) {
-        core_turn(s->core, turn_time(s->turn)); /* the first publication, before the first question */
+        core_turn(s->env.core, s->env.time); /* the first publication, before the first question */
         watch_signals(s);
     }
     if (rc == 0 && replaces)
@@ -386,6 +279,18 @@ int server_start(struct server *s, const struct config_source *src, struct input
     if (rc != 0 && e->text[0] == '\0')
         err_set(e, rc, "%s", err_meaning(rc));
     return rc;
+}
+
+bool server_join(struct server *s)
+{
+    if (modules_status(&s->modules).is_syncing) {
+        if (s->env.upgrade == UPGRADE_TAKING_OVER)
+            forwarding_configure_resolver(&s->env);
+        turn_begin(s->env.turn);
+    }
+    while (modules_status(&s->modules).is_syncing && s->env.stop == STOP_NONE)
+        ev_run(s->env.loop, 0);
+    return s->env.stop == STOP_NONE;
 }
 
 /* For whoever started it and wants to know where it answers. */
@@ -418,8 +323,8 @@ void server_tell_ready(const struct server *s, int fd)
     sockets_text(s->sockets.registry.at, s->sockets.registry.n, &registry);
     sockets_text(s->sockets.http.at, s->sockets.http.n, &http);
     log_event(LOG_LEVEL_INFO, "ready", "version", PACKAGE_VERSION, "dns", buf_cstr(&dns), "registry",
-              buf_cstr(&registry), "http", buf_cstr(&http), "workers", LOG_NUM(s->n_workers), "store",
-              s->store_vtable->name, "pid", LOG_NUM(getpid()), NULL);
+              buf_cstr(&registry), "http", buf_cstr(&http), "workers", LOG_NUM(s->env.n_workers), "store",
+              s->env.store_vtable->name, "pid", LOG_NUM(getpid()), NULL);
     supervisor_tell("READY=1");
     if (fd >= 0)
         tell_listeners(s, fd);
@@ -430,14 +335,23 @@ void server_tell_ready(const struct server *s, int fd)
 
 void server_run(struct server *s)
 {
-    turn_begin(s->turn);
-    ev_run(s->loop, 0);
+    turn_begin(s->env.turn);
+    ev_run(s->env.loop, 0);
     on_turn_end(s); /* replies that the signal found half-way */
-    if (s->end != SERVER_IS_REPLACED)
+    if (s->env.stop != STOP_REPLACED)
         supervisor_tell("STOPPING=1");
 }
 
 /* ── end ── */
+
+void server_leave(struct server *s)
+{
+    if (s->env.stop == STOP_SUPERSEDED || s->env.stop == STOP_REPLACED)
+        return;
+    modules_emit(&s->modules, MODULE_LEAVE);
+    if (modules_status(&s->modules).is_leaving)
+        ev_run(s->env.loop, 0); /* a second signal also ends this wait */
+}
 
 /* The end has begun: to be told so again must not make it an unclean one. */
 static void ignore_signals(void)
@@ -451,44 +365,26 @@ void server_stop(struct server *s)
 {
     ignore_signals();
     successor_stop(s);
-    for (unsigned i = 0; s->workers != NULL && i < s->n_workers; i++)
-        worker_free(s->workers[i]);
-    ev_timer_stop(s->loop, &s->upstreams.look);
-    forwarding_stop(&s->forwarding);
-    limits_stop(&s->limits);
-    services_free(s->services);
-    imports_free(s->imports);
-    exports_free(s->exports);
-    etcd_client_free(s->etcd);
-    s->imports = NULL; /* the last turns of the core go on without them */
-    s->exports = NULL;
-    notifiers_free(s->notifiers); /* which answers who waits for a sample */
-    control_free(s->control);
-    httpd_free(s->httpd);
-    server_http_forget(s);
-    s->httpd = NULL; /* the core goes on to its end without it */
-    prober_free(s->prober);
-    resolver_free(s->resolver);
+    modules_stop(&s->modules);
+    resolver_free(s->env.resolver);
     sockets_close(&s->sockets); /* before the store, which may wait for its disk: who connects is to go elsewhere */
     server_store_close(s);
 }
 
 void server_free(struct server *s)
 {
-    free(s->workers);
-    core_free(s->core);
-    notifying_free(s);
+    core_free(s->env.core);
     changes_free(s->changes);
     health_free(s->health);
     residents_free(s->residents);
-    publisher_free(s->publisher);
-    registry_free(s->registry);
-    node_free(s->node);
-    hosts_free(s->hosts); /* those who followed names are gone */
-    answers_free(s->answers);
-    turn_free(s->turn);
-    if (s->loop != NULL)
-        ev_loop_destroy(s->loop);
+    publisher_free(s->env.publisher);
+    registry_free(s->env.registry);
+    modules_free(&s->modules);
+    hosts_free(s->env.hosts); /* those who followed names are gone */
+    answers_free(s->env.answers);
+    turn_free(s->env.turn);
+    if (s->env.loop != NULL)
+        ev_loop_destroy(s->env.loop);
     free(s->id);
     server_store_free(s);
     if (s->first != s->inputs)

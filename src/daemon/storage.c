@@ -17,13 +17,10 @@
 #include "base/io/clock.h"
 #include "base/list.h"
 #include "base/log.h"
-#include "daemon/schema.h"
-#include "etcd/options.h"
 #include "store/io/backends.h"
 #include "store/io/sqlite.h"
 #include "store/options.h"
 #include "sys/mkdir.h"
-#include "sys/random.h"
 
 #define SAVED_IN "/tmp/rollcalld-XXXXXX"
 
@@ -39,52 +36,29 @@ static char *store_path(const struct config *c)
 int server_store_find(struct server *s)
 {
     const struct config *c = s->inputs->config;
-    s->store_vtable = config_is_cluster(c) ? &store_cluster : store_find(store_config(c)->type);
-    if (s->store_vtable->is_shared)
+    if (s->env.store_vtable != NULL) /* a module provides the store */
         return 0;
+    s->env.store_vtable = store_find(store_config(c)->type);
     s->store_path = store_path(c);
     if (s->store_path == NULL)
         return ERR_NOMEM;
-    if (s->store_vtable->is_durable)
+    if (s->env.store_vtable->is_durable)
         (void)folder_make(s->store_path, c->server.user);
     return 0;
 }
 
-/* Where other nodes reach this one: as configured, or a listener with the port that it really has. */
-static const char *node_address(const struct server *s, char out[LISTEN_TEXT_MAX])
-{
-    const struct config *c = s->inputs->config;
-    return etcd_config(c)->address != NULL ? etcd_config(c)->address
-                                           : listen_text(&s->sockets.registry.at[config_node_listener(c)], out);
-}
-
 int server_store_open(struct server *s, struct err *e)
 {
-    char address[LISTEN_TEXT_MAX];
-    int taken = s->predecessor.fd >= 0 ? predecessor_take_registry(s, e) : 0;
-    if (taken != 0)
-        return taken;
-    if (!s->store_vtable->is_shared)
-        return s->store_vtable->open(s->store_path, turn_wake, s->turn, &s->store, e);
-    const struct node_parts parts = {.loop = s->loop,
-                                     .turn = s->turn,
-                                     .inputs = s->inputs,
-                                     .address = node_address(s, address),
-                                     .seed = random_u64(),
-                                     .kept = notifying_kept,
-                                     .kept_arg = s};
-    int rc = node_new(&parts, &s->node, e);
-    if (rc == 0)
-        s->store = cluster_store(node_cluster(s->node));
-    return rc;
+    int rc = s->predecessor.fd >= 0 ? predecessor_take_registry(s, e) : 0;
+    if (rc != 0 || s->env.store_vtable->is_shared)
+        return rc;
+    return s->env.store_vtable->open(s->store_path, turn_wake, s->env.turn, &s->env.store, e);
 }
 
 void server_store_close(struct server *s)
 {
-    if (s->store != NULL && !s->store_vtable->is_shared) {
-        notifying_flush(s);
-        s->store_vtable->close(s->store);
-    }
+    if (s->env.store != NULL && !s->env.store_vtable->is_shared)
+        s->env.store_vtable->close(s->env.store);
 }
 
 /* Those that the store has notes of, until the files that define them are read. */
@@ -118,13 +92,13 @@ static struct note *pop_note(struct server *s)
 
 void server_store_presume(struct server *s)
 {
-    const struct loop_time *t = turn_time(s->turn);
+    const struct loop_time *t = s->env.time;
     struct effects x;
     effects_init(&x);
     for (struct note *n; (n = pop_note(s)) != NULL; free(n)) {
-        if (registry_presume(s->registry, &n->record, t->now_ms, &x) == ERR_NOTFOUND)
-            core_forget(s->core, n->record.service, n->record.id);
-        core_effects(s->core, &x, t);
+        if (registry_presume(s->env.registry, &n->record, t->now_ms, &x) == ERR_NOTFOUND)
+            core_forget(s->env.core, n->record.service, n->record.id);
+        core_effects(s->env.core, &x, t);
     }
     effects_fini(&x);
 }
@@ -149,33 +123,29 @@ static int restore_one(const struct store_record *rec, void *arg)
     r->instances += rec->desc != NULL;
     r->held += rec->desc == NULL;
     r->away_ms = rec->away_ms;
-    return core_restore(r->server->core, rec, turn_time(r->server->turn));
+    return core_restore(r->server->env.core, rec, r->server->env.time);
 }
 
-static const struct store_vtable *vtable_of(const struct store *s)
+static int carry_one(void *arg, const char *key, const void *value, size_t len)
 {
-    return s->vtable;
-}
-
-static int carry_one(void *to, const char *key, const void *value, size_t len)
-{
-    return vtable_of(to)->keep(to, key, value, len);
+    struct store *to = arg;
+    return to->vtable->keep(to, key, value, len);
 }
 
 int server_store_carry(struct store *from, struct store *to, struct err *e)
 {
-    return vtable_of(from)->kept(from, carry_one, to, e);
+    return from->vtable->kept(from, carry_one, to, e);
 }
 
 /* What a server that keeps nothing has written for this one. */
 static int load_saved(struct server *s, struct restored *r, struct err *e)
 {
     struct store *store;
-    int rc = store_sqlite.open(s->predecessor.saved, turn_wake, s->turn, &store, e);
+    int rc = store_sqlite.open(s->predecessor.saved, turn_wake, s->env.turn, &store, e);
     if (rc == 0) {
         rc = store_sqlite.load(store, restore_one, r, e);
         if (rc == 0)
-            rc = server_store_carry(store, s->store, e);
+            rc = server_store_carry(store, s->env.store, e);
         store_sqlite.close(store);
     }
     return rc;
@@ -185,12 +155,10 @@ int server_store_load(struct server *s, struct err *e)
 {
     struct restored r = {.server = s};
     uint64_t begin_ms = clock_mono_ms();
-    if (s->store_vtable->is_shared) {
-        answers_set_view(s->answers, VIEW_NONE); /* what it holds comes as news */
-        return 0;
-    }
-    int rc =
-        s->predecessor.saved[0] != '\0' ? load_saved(s, &r, e) : s->store_vtable->load(s->store, restore_one, &r, e);
+    if (s->env.store_vtable->is_shared)
+        return 0; /* its contents arrive as store updates */
+    int rc = s->predecessor.saved[0] != '\0' ? load_saved(s, &r, e)
+                                             : s->env.store_vtable->load(s->env.store, restore_one, &r, e);
     if (rc == 0 && s->predecessor.fd >= 0 && s->predecessor.leases >= 0)
         server_leases_take(s, s->predecessor.leases);
     if (rc == 0 && r.instances + r.held > 0) {
@@ -237,7 +205,7 @@ static int save_one(const struct store_op *op, void *arg)
 static int save_all(const struct server *s, struct store *store)
 {
     struct saving to = {.store = store};
-    int rc = registry_save(s->registry, turn_time(s->turn)->now_ms, save_one, &to);
+    int rc = registry_save(s->env.registry, s->env.time->now_ms, save_one, &to);
     while (rc == 0 && to.n_waiting > 0)
         rc = take_news(&to);
     return rc;
@@ -251,9 +219,9 @@ int server_store_save(struct server *s, char **path, struct err *e)
         *path = NULL;
         return err_set(e, ERR_IO, "%s: %s", folder, strerror(errno));
     }
-    int rc = store_sqlite.open(*path, turn_wake, s->turn, &store, e);
+    int rc = store_sqlite.open(*path, turn_wake, s->env.turn, &store, e);
     if (rc == 0) {
-        rc = server_store_carry(s->store, store, e);
+        rc = server_store_carry(s->env.store, store, e);
         if (rc == 0)
             rc = save_all(s, store);
         store_sqlite.close(store);
@@ -265,7 +233,7 @@ int server_store_save(struct server *s, char **path, struct err *e)
 
 void server_store_mend(struct server *s)
 {
-    if (save_all(s, s->store) != 0) {
+    if (save_all(s, s->env.store) != 0) {
         log_event(LOG_LEVEL_ERROR, "store_incomplete", "why",
                   "what a successor that failed has changed in it could not be written again", NULL);
     }

@@ -20,4 +20,5 @@ libetcdsync_io_a_SOURCES = \
 	src/etcdsync/io/imports_cluster.c \
 	src/etcdsync/io/imports_private.h \
 	src/etcdsync/io/metrics.c \
-	src/etcdsync/io/metrics.h
+	src/etcdsync/io/module.c \
+	src/etcdsync/io/module.h

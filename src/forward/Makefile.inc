@@ -20,8 +20,8 @@ libforward_a_SOURCES = \
 noinst_LIBRARIES += libforward_io.a
 libforward_io_a_SOURCES = \
 	src/forward/io/acl.h \
-	src/forward/io/metrics.c \
 	src/forward/io/module.c \
 	src/forward/io/module.h \
+	src/forward/io/monitor.c \
 	src/forward/io/transport.c \
 	src/forward/io/transport.h

@@ -51,6 +51,7 @@ noinst_LIBRARIES += libhttp_io.a
 libhttp_io_a_SOURCES = \
 	src/http/io/metrics.c \
 	src/http/io/module.c \
+	src/http/io/module.h \
 	src/http/io/server.c \
 	src/http/io/server.h \
 	src/http/io/server_exchange.c \

@@ -4,8 +4,8 @@ libnameserver_a_SOURCES = \
 	src/nameserver/deferred.c \
 	src/nameserver/deferred.h \
 	src/nameserver/metrics.c \
-	src/nameserver/rrl.c \
-	src/nameserver/rrl.h \
+	src/nameserver/module.c \
+	src/nameserver/module.h \
 	src/nameserver/tcp.c \
 	src/nameserver/tcp.h \
 	src/nameserver/tcp_conn.c \

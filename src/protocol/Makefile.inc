@@ -29,8 +29,8 @@ libprotocol_a_SOURCES = \
 noinst_LIBRARIES += libprotocol_io.a
 libprotocol_io_a_SOURCES = \
 	src/protocol/io/metrics.c \
-	src/protocol/io/password.c \
-	src/protocol/io/password.h \
+	src/protocol/io/module.c \
+	src/protocol/io/module.h \
 	src/protocol/io/server.c \
 	src/protocol/io/server.h \
 	src/protocol/io/server_conn.c \

@@ -1,5 +1,7 @@
 #include "store/options.h"
 
+#include <string.h>
+
 #include "config/option.h"
 
 #define AT(field) .offset = offsetof(struct config_store, field)
@@ -19,3 +21,8 @@ static const struct option options[] = {
 
 const struct config_section store_section = {"store", OPTIONS(options), .size = sizeof(struct config_store),
                                              .help = "Where registrations are kept."};
+
+bool config_is_cluster(const struct config *c)
+{
+    return strcmp(store_config(c)->type, "etcd") == 0;
+}

@@ -16,4 +16,6 @@ static inline const struct config_store *store_config(const struct config *c)
     return config_values(c, &store_section)->items;
 }
 
+bool config_is_cluster(const struct config *c); /* true if etcd is the store */
+
 #endif

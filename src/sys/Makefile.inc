@@ -14,6 +14,7 @@ libsys_a_SOURCES = \
 	src/sys/loop.h \
 	src/sys/mkdir.c \
 	src/sys/mkdir.h \
+	src/sys/module.h \
 	src/sys/privileges.c \
 	src/sys/privileges.h \
 	src/sys/random.c \

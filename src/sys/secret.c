@@ -10,6 +10,9 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#define PASSWORD_MAX      512
+#define PASSWORD_FILE_MAX 4096
+
 /* Reads until the end or `cap` bytes. Returns how many, -1 with errno. */
 static ssize_t read_some(int fd, char *out, size_t cap)
 {
@@ -64,10 +67,30 @@ int secret_load(const char *path, const char *what, size_t max, bool is_private,
     return rc;
 }
 
-void secret_free(char *text)
+void secret_free(void *text)
 {
     if (text != NULL) {
         explicit_bzero(text, strlen(text));
         free(text);
     }
+}
+
+int password_load(const char *path, char **out, struct err *e)
+{
+    char *text;
+    size_t len;
+    if (path == NULL)
+        return 0;
+    int rc = secret_load(path, "password_file", PASSWORD_FILE_MAX, true, &text, &len, e);
+    if (rc != 0)
+        return rc;
+    len = strcspn(text, "\r\n");
+    if (len == 0 || len > PASSWORD_MAX) {
+        secret_free(text);
+        return err_set(e, ERR_BADARG, "password_file %s: its first line must be the password, 1 to %d bytes", path,
+                       PASSWORD_MAX);
+    }
+    explicit_bzero(text + len, strlen(text + len));
+    *out = text;
+    return 0;
 }

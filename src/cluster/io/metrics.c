@@ -70,16 +70,16 @@ static const struct metric rows[] = {
 };
 const struct metric_table cluster_metrics = METRIC_TABLE(INFO_CLUSTER, rows);
 
-void node_collect(const struct node *n, struct metric_sink *sink)
+void node_collect(const struct local_node *n, struct metric_sink *sink)
 {
-    struct cluster_values v = {.cluster = n->cluster, .name = n->name, .is_ready = n->is_ready};
+    struct cluster_values v = {.cluster = n->cluster, .name = n->name, .is_ready = !n->env->is_joining};
     cluster_status(n->cluster, &v.status);
     peers_counts(n->peers, &v.peers);
     v.error = v.status.failing;
     v.revision = (uint64_t)v.status.etcd_revision;
     v.lag = (uint64_t)v.status.lag;
-    v.quota = etcd_config(n->config)->quota;
-    v.compact_s = etcd_config(n->config)->compact_ms / 1000;
+    v.quota = n->config->quota;
+    v.compact_s = n->config->compact_ms / 1000;
     for (struct cluster_node node; cluster_node_at(n->cluster, v.nodes, &node); v.nodes++)
         v.live_nodes += node.is_live;
     for (struct cluster_member member; cluster_member_at(n->cluster, v.members, &member);)

@@ -1,15 +1,10 @@
-/* Makes a node of the configuration, and says what happens to it: in the log, to the supervisor, and to who asks for
- * names.
+/* Joins and leaves the cluster, and reports the state of this node's view of etcd.
  *
- * The happy path: the first copy of the registry is there within a second of the start, the view never gets old, and
- * nothing is said.
- *
- * What can go wrong:
- * - etcd does not answer at the start: the log says every few seconds what is waited for, and the supervisor is asked
- *   for patience.
- * - It does not answer later: names are answered from the copy, which is marked as stale after a while. One line when
- *   that begins, one when it ends.
- * - Another process starts under the same name: this one has nothing to say any more, and ends. */
+ * - Until the registry is loaded, the workers respond with SERVFAIL so that clients try another server. If etcd is
+ *   unreachable, the node logs this periodically and extends systemd's startup timeout.
+ * - If etcd fails later, the workers serve the local replica, which is marked as stale after a while.
+ * - If another process joins under the same name, this process exits.
+ * - At shutdown the node first revokes its session, so that the other nodes adopt its instances at once. */
 #include "config.h" /* _GNU_SOURCE */
 
 #include "cluster/io/module.h"
@@ -19,18 +14,22 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "base/io/clock.h"
 #include "base/log.h"
 #include "cluster/io/private.h"
-#include "daemon/inputs.h"
 #include "etcd/io/open.h"
-#include "etcd/options.h"
+#include "net/sockets.h"
+#include "notify/io/module.h"
+#include "store/options.h"
+#include "sys/random.h"
 #include "sys/sd_notify.h"
+#include "sys/secret.h"
 
 #define TELL_MS  5000       /* between two lines of a start that waits */
 #define UNEVEN   100        /* instances: fewer are no load for anybody */
 #define PATIENCE "30000000" /* microseconds that the supervisor is asked for, each time */
 
-/* ── hooks ── */
+/* ── callbacks ── */
 
 static void on_log(void *arg, int level, const char *event, const char *what, const char *why)
 {
@@ -42,101 +41,112 @@ static void on_log(void *arg, int level, const char *event, const char *what, co
 
 static bool knows_token(void *arg, const char *token)
 {
-    return cluster_knows_token(((struct node *)arg)->cluster, token);
+    return cluster_knows_token(((struct local_node *)arg)->cluster, token);
 }
 
 static const char *token_of(void *arg, const char *name)
 {
-    return cluster_token_of(((struct node *)arg)->cluster, name);
+    return cluster_token_of(((struct local_node *)arg)->cluster, name);
 }
 
-/* ── life ── */
-
-static void set_names(struct node *n, const struct node_parts *parts)
+/* Another node has saved a value in the store. */
+static int on_kept(void *arg, const char *key, const void *value, size_t len)
 {
-    const char *given = etcd_config(parts->inputs->config)->node;
-    snprintf(n->address, sizeof(n->address), "%s", parts->address);
-    if (given != NULL)
-        snprintf(n->name, sizeof(n->name), "%s", given);
+    const struct alerting *alerting = ((struct local_node *)arg)->env->alerting;
+    if (alerting != NULL && kept_is_by_all(key))
+        notify_kept(alerting->notify, key, value, len);
+    return 0;
+}
+
+/* If etcd did not receive the request, the session expires by itself. */
+static void on_abdicated(void *arg, int code, const char *why, const struct etcd_txn_result *result)
+{
+    ((struct local_node *)arg)->is_leaving = false;
+}
+
+static void on_left(void *arg)
+{
+    struct local_node *n = arg;
+    n->is_leaving = false;
+    ev_break(n->env->loop, EVBREAK_ALL);
+}
+
+/* ── startup ── */
+
+static int load(struct config *c, void **files, struct err *e)
+{
+    return config_is_cluster(c) ? etcd_load_credentials(etcd_config(c), files, e) : 0;
+}
+
+static int select_store(void *self, struct module_env *env, struct err *e)
+{
+    env->store_vtable = &store_cluster;
+    return 0;
+}
+
+static void set_identity(struct local_node *n)
+{
+    if (n->config->address != NULL)
+        snprintf(n->address, sizeof(n->address), "%s", n->config->address);
+    else
+        listen_text(&n->env->sockets->registry.at[config_node_listener(n->env->config)], n->address);
+    if (n->config->node != NULL)
+        snprintf(n->name, sizeof(n->name), "%s", n->config->node);
     else if (gethostname(n->name, sizeof(n->name) - 1) != 0)
-        n->name[0] = '\0'; /* which the cluster refuses */
+        n->name[0] = '\0'; /* cluster_new rejects this */
 }
 
-static int make_cluster(struct node *n, const struct node_parts *parts, struct err *e)
+static int make_cluster(struct local_node *n, struct err *e)
 {
-    const struct config *c = parts->inputs->config;
     const struct cluster_options o = {
-        .prefix = etcd_config(c)->prefix,
+        .prefix = n->config->prefix,
         .node = n->name,
         .address = n->address,
-        .session_ms = etcd_config(c)->session_s * 1000,
-        .freshness_ms = etcd_config(c)->freshness_ms,
-        .stale_ms = etcd_config(c)->stale_ms,
-        .compact_ms = etcd_config(c)->compact_ms,
+        .session_ms = n->config->session_s * 1000,
+        .freshness_ms = n->config->freshness_ms,
+        .stale_ms = n->config->stale_ms,
+        .compact_ms = n->config->compact_ms,
         .uneven = UNEVEN,
-        .seed = parts->seed,
+        .seed = random_u64(),
     };
     const struct cluster_parts with = {.etcd = n->etcd,
                                        .peers = n->peers,
                                        .wake = turn_wake,
-                                       .wake_arg = parts->turn,
+                                       .wake_arg = n->env->turn,
                                        .log = on_log,
-                                       .kept = parts->kept,
-                                       .kept_arg = parts->kept_arg};
+                                       .kept = on_kept,
+                                       .kept_arg = n};
     return cluster_new(&o, &with, &n->cluster, e);
 }
 
-int node_new(const struct node_parts *parts, struct node **out, struct err *e)
+static int start(void *self, struct module_env *env, const void *password, struct err *e)
 {
-    struct node *n = calloc(1, sizeof(*n));
-    if (n == NULL)
-        return ERR_NOMEM;
-    n->view = VIEW_NONE;
-    n->time = turn_time(parts->turn);
-    n->config = parts->inputs->config;
+    struct local_node *n = self;
+    *n = (struct local_node){.env = env, .time = env->time, .config = etcd_config(env->config), .view = VIEW_NONE};
     n->hooks = (struct command_cluster){.arg = n, .knows_token = knows_token, .token_of = token_of};
-    set_names(n, parts);
+    set_identity(n);
     const struct peers_options peers = {
-        .loop = parts->loop, .time = n->time, .node = n->name, .knows_token = knows_token, .arg = n};
-    int rc = etcd_open(parts->loop, parts->inputs, parts->seed ^ 1, &n->etcd, e);
+        .loop = env->loop, .time = n->time, .node = n->name, .knows_token = knows_token, .arg = n};
+    int rc = etcd_open(env->loop, n->config, password, &n->etcd, e);
     if (rc == 0)
         rc = peers_new(&peers, &n->peers);
     if (rc == 0)
-        rc = make_cluster(n, parts, e);
-    if (rc != 0) {
-        node_free(n);
+        rc = make_cluster(n, e);
+    if (rc != 0)
         return rc;
-    }
-    log_event(LOG_LEVEL_INFO, "joining", "node", n->name, "address", n->address, "prefix",
-              etcd_config(n->config)->prefix, NULL);
-    *out = n;
+    log_event(LOG_LEVEL_INFO, "joining", "node", n->name, "address", n->address, "prefix", n->config->prefix, NULL);
+    env->store = cluster_store(n->cluster);
+    env->cluster = &n->hooks;
+    env->node_name = n->name;
+    env->is_joining = true;
+    env->is_leader = false;
     return 0;
 }
 
-void node_free(struct node *n)
-{
-    if (n != NULL) {
-        cluster_free(n->cluster); /* which ends its watch */
-        peers_free(n->peers);
-        etcd_client_free(n->etcd);
-        free(n);
-    }
-}
-
-struct cluster *node_cluster(struct node *n)
-{
-    return n->cluster;
-}
-
-const struct command_cluster *node_hooks(const struct node *n)
-{
-    return &n->hooks;
-}
-
-/* ── turns ── */
+/* ── events ── */
 
 /* What the start waits for, now and then. */
-static void tell_waiting(struct node *n)
+static void log_waiting(struct local_node *n)
 {
     struct cluster_status now;
     if (n->time->mono_ms < n->tell_ms)
@@ -151,7 +161,7 @@ static void tell_waiting(struct node *n)
 }
 
 /* A line when the answers become stale, and one when that is over. */
-static void tell_age(struct node *n)
+static void log_staleness(struct local_node *n)
 {
     struct cluster_status now;
     cluster_status(n->cluster, &now);
@@ -167,40 +177,33 @@ static void tell_age(struct node *n)
 
 /* The registry is read; is it also known that nothing is newer? Without etcd's majority nobody can say, and then it has
  * to do. */
-static bool may_be_ready(struct node *n, bool is_stale)
+static bool may_be_ready(struct local_node *n, bool is_stale)
 {
     if (n->copied_ms == 0)
         n->copied_ms = n->time->mono_ms;
-    return !is_stale || n->time->mono_ms - n->copied_ms >= etcd_config(n->config)->freshness_ms;
+    return !is_stale || n->time->mono_ms - n->copied_ms >= n->config->freshness_ms;
 }
 
-static void set_view(struct node *n, struct answers *answers, enum answers_view view)
+static void update_view(struct local_node *n)
 {
+    bool is_stale = cluster_is_stale(n->cluster);
+    enum answers_view view = is_stale ? VIEW_STALE : VIEW_CURRENT;
     if (view != n->view) {
         n->view = view;
-        answers_set_view(answers, view);
+        answers_set_view(n->env->answers, view);
     }
-}
-
-/* True if it is news that the node is ready. */
-static bool follow_view(struct node *n, struct answers *answers)
-{
-    bool is_stale = cluster_is_stale(n->cluster), was_ready = n->is_ready;
-    if (!cluster_is_ready(n->cluster)) {
-        tell_waiting(n);
-        return false;
+    if (n->env->is_joining && may_be_ready(n, is_stale)) {
+        n->env->is_joining = false;
+        n->env->emit(n->env, MODULE_SYNCED);
     }
-    set_view(n, answers, is_stale ? VIEW_STALE : VIEW_CURRENT);
-    n->is_ready = was_ready || may_be_ready(n, is_stale);
-    if (n->is_ready && is_stale != n->is_stale) {
+    if (!n->env->is_joining && is_stale != n->is_stale) {
         n->is_stale = is_stale;
         n->speaker = (struct speaker){.is_asking = n->speaker.is_asking};
-        tell_age(n);
+        log_staleness(n);
     }
-    return n->is_ready && !was_ready;
 }
 
-enum node_news node_begin(struct node *n, struct answers *answers)
+static void begin_iteration(struct local_node *n)
 {
     cluster_begin(n->cluster, n->time->mono_ms, n->time->wall_us);
     if (cluster_is_superseded(n->cluster)) {
@@ -208,27 +211,82 @@ enum node_news node_begin(struct node *n, struct answers *answers)
             LOG_LEVEL_ERROR, "superseded", "node", n->name, "why",
             "another process started under this name and has taken its place; two nodes need two names ([etcd] node)",
             NULL);
-        return NODE_IS_SUPERSEDED;
+        module_shut_down(n->env, STOP_SUPERSEDED);
+    } else if (cluster_is_ready(n->cluster)) {
+        update_view(n);
+    } else {
+        log_waiting(n);
     }
-    return follow_view(n, answers) ? NODE_IS_READY : NODE_GOES_ON;
+    core_begin(n->env->core, n->time);
 }
 
-const char *node_name(const struct node *n)
+static void on_event(void *self, enum module_event event)
 {
-    return n->name;
+    struct local_node *n = self;
+    if (event == MODULE_BEGIN && n->env->upgrade != UPGRADE_HANDED_OVER) {
+        begin_iteration(n);
+    } else if (event == MODULE_FLUSH) {
+        peers_flush(n->peers);
+    } else if (event == MODULE_SELF_CHECK) {
+        node_self_check(n);
+    } else if (event == MODULE_CERTIFICATE_CHECK) {
+        etcd_read_certificate_expiry(n->config, &n->certificate_expiry_us);
+        alerting_check_certificate(n->env->alerting, "certificate of [etcd]", n->certificate_expiry_us);
+    } else if (event == MODULE_RETAKE) {
+        cluster_retake(n->cluster, n->time->wall_us);
+    } else if (event == MODULE_FINISH) {
+        n->is_leaving = cluster_abdicate(n->cluster, on_abdicated, n);
+    } else if (event == MODULE_LEAVE) {
+        n->env->emit(n->env, MODULE_SAVE);
+        n->is_leaving = true;
+        cluster_leave(n->cluster, on_left, n);
+    }
+    n->env->is_leader = cluster_is_leader(n->cluster); /* this module runs first, so the others see a current value */
 }
 
-bool node_is_ready(const struct node *n)
+static uint64_t next_ms(const void *self)
 {
-    return n->is_ready;
+    const struct local_node *n = self;
+    return n->env->upgrade != UPGRADE_HANDED_OVER ? cluster_next_ms(n->cluster) : UINT64_MAX;
 }
 
-void node_flush(struct node *n)
+static void status(const void *self, struct module_status *out)
 {
-    peers_flush(n->peers);
+    const struct local_node *n = self;
+    if (n->env->is_joining)
+        out->not_ready = "what the cluster has registered is not known yet";
+    else if (cluster_is_stale(n->cluster))
+        out->not_ready = "stale: etcd does not answer, or not in time";
+    out->is_syncing |= n->env->is_joining;
+    out->is_leaving |= n->is_leaving;
+    out->has_stalled |= cluster_is_outrun(n->cluster, clock_mono_ms());
 }
 
-uint64_t node_next_ms(const struct node *n)
+static void collect(const void *self, const struct module_env *env, struct metric_sink *sink)
 {
-    return cluster_next_ms(n->cluster);
+    if (env->cluster != NULL)
+        node_collect(self, sink);
 }
+
+static void fini(void *self)
+{
+    struct local_node *n = self;
+    cluster_free(n->cluster); /* cancels its watch, so it must precede the client */
+    peers_free(n->peers);
+    etcd_client_free(n->etcd);
+}
+
+const struct module cluster_module = {
+    .size = sizeof(struct local_node),
+    .stage = MODULE_STAGE_STORE,
+    .is_enabled = config_is_cluster,
+    .load = load,
+    .unload = secret_free,
+    .open = select_store,
+    .start = start,
+    .on_event = on_event,
+    .next_ms = next_ms,
+    .status = status,
+    .collect = collect,
+    .fini = fini,
+};

@@ -1,20 +1,20 @@
-/* Who tells people that etcd is lost: every node notices that, and nobody leads. It is the one that has led last or, if
- * that cannot be reached, the first by name that can.
+/* Alerts about etcd and the other nodes.
  *
- * Each node asks those before it in that line, one after the other, until one answers. That one tells, and is asked
- * again later.
- *
- * What can go wrong: nodes that cannot reach each other each tell it. */
+ * During an etcd outage there is no leader to send notifications, so the nodes choose a reporter: the last leader or,
+ * if it is unreachable, the first reachable node by name. Each node probes the nodes before it in that order until one
+ * responds, and repeats this periodically. Nodes that cannot reach each other report the outage independently. */
 #include "config.h" /* _GNU_SOURCE */
 
 #include <stdio.h>
 #include <string.h>
 
 #include "cluster/io/private.h"
+#include "notify/io/module.h"
 #include "registry/check.h"
 
-#define ANSWER_MS 2000
-#define AGAIN_MS  10000
+#define SUBJECT_MAX 256
+#define ANSWER_MS   2000
+#define AGAIN_MS    10000
 
 /* A text that sorts like the line. */
 static void place_of(const struct cluster_node *x, char out[NODE_NAME_MAX + 1])
@@ -23,7 +23,7 @@ static void place_of(const struct cluster_node *x, char out[NODE_NAME_MAX + 1])
 }
 
 /* Who stands first behind speaker.after, which becomes his place. False: nobody. */
-static bool next_in_line(struct node *n, struct cluster_node *out)
+static bool next_in_line(struct local_node *n, struct cluster_node *out)
 {
     char place[NODE_NAME_MAX + 1], first[NODE_NAME_MAX + 1] = "";
     struct cluster_node x;
@@ -40,7 +40,7 @@ static bool next_in_line(struct node *n, struct cluster_node *out)
 
 static void answered(void *arg, int code, uint32_t lease_ms, const char *text)
 {
-    struct node *n = arg;
+    struct local_node *n = arg;
     (void)lease_ms, (void)text;
     n->speaker.is_asking = false;
     if (code != ERR_UNAVAILABLE) {
@@ -49,7 +49,7 @@ static void answered(void *arg, int code, uint32_t lease_ms, const char *text)
     }
 }
 
-bool node_speaks(struct node *n)
+static bool is_reporter(struct local_node *n)
 {
     struct speaker *s = &n->speaker;
     struct cluster_node x = {.name = NULL};
@@ -65,4 +65,49 @@ bool node_speaks(struct node *n)
     s->is_asking = true;
     n->peers->vtable->ask(n->peers, &to, &q, ANSWER_MS, answered, n);
     return false;
+}
+
+static void check_quota(struct local_node *n)
+{
+    struct cluster_member m;
+    char why[SUBJECT_MAX] = "";
+    uint64_t threshold = n->config->quota / 100 * CLUSTER_SCARCE_PERCENT;
+    for (size_t i = 0; why[0] == '\0' && cluster_member_at(n->cluster, i, &m); i++) {
+        if ((uint64_t)m.db_bytes >= threshold) {
+            snprintf(why, sizeof(why), "%s has used %d %% of its quota; at 100 %% it takes no writes: `etcdctl defrag`",
+                     m.endpoint, CLUSTER_SCARCE_PERCENT);
+        }
+    }
+    const struct condition x = {.subject = "space of etcd",
+                                .severity = SEVERITY_WARNING,
+                                .is_common = true,
+                                .why = why[0] != '\0' ? why : NULL};
+    alerting_report(n->env->alerting, &x);
+}
+
+void node_self_check(struct local_node *n)
+{
+    const struct cluster *c = n->cluster;
+    struct cluster_status now;
+    struct cluster_node node;
+    cluster_status(c, &now);
+    if (now.is_stale || now.is_full) {
+        const struct condition lost = {.subject = "etcd",
+                                       .severity = SEVERITY_CRITICAL,
+                                       .is_common = !is_reporter(n),
+                                       .why = now.failing[0] != '\0' ? now.failing : "etcd does not answer"};
+        alerting_report(n->env->alerting, &lost);
+        return;
+    }
+    alerting_report(n->env->alerting, &(struct condition){.subject = "etcd", .severity = SEVERITY_CRITICAL});
+    for (size_t i = 0; cluster_node_at(c, i, &node); i++) {
+        char subject[SUBJECT_MAX];
+        snprintf(subject, sizeof(subject), "node %s", node.name);
+        const struct condition x = {.subject = subject,
+                                    .severity = SEVERITY_WARNING,
+                                    .is_common = true,
+                                    .why = node.is_live ? NULL : "it has left, or gives no sign of life"};
+        alerting_report(n->env->alerting, &x);
+    }
+    check_quota(n);
 }

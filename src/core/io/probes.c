@@ -1,66 +1,115 @@
-/* Between the core and the prober: probes go out, results come in, and what hinders them is told. */
-#include "daemon/server.h"
+/* Connects the core to the prober, and logs probes that start late or cannot start. */
+#include "core/io/probes.h"
 
 #include "base/log.h"
+#include "core/core.h"
+#include "health/io/prober.h"
 #include "health/options.h"
+#include "sys/random.h"
 
 #define PROBE_WARN_MS 10000
 #define PROBE_LATE_MS 1000 /* later than this is told */
 
-/* What is wrong with one probe is wrong with many: one line in a while tells of all. */
-static bool may_warn(const struct server *s, uint64_t *warned_ms)
+struct probes {
+    struct module_env *env;
+    struct health *health;
+    struct prober *prober;
+    uint64_t probe_warned_ms, late_warned_ms; /* monotonic time of the last warning of each kind */
+    bool has_warned_kept;
+};
+
+/* One cause usually affects many probes, so the warnings are rate limited. */
+static bool may_warn(const struct probes *p, uint64_t *warned_ms)
 {
-    uint64_t now_ms = turn_time(s->turn)->mono_ms;
+    uint64_t now_ms = p->env->time->mono_ms;
     if (*warned_ms != 0 && now_ms - *warned_ms < PROBE_WARN_MS)
         return false;
     *warned_ms = now_ms;
     return true;
 }
 
-static void warn_of_probe(struct server *s, const char *why)
+static void warn_of_probe(struct probes *p, const char *why)
 {
-    if (!may_warn(s, &s->probe_warned_ms))
+    if (!may_warn(p, &p->probe_warned_ms))
         return;
     struct health_counts n;
-    health_counts(s->health, &n);
+    health_counts(p->health, &n);
     log_event(LOG_LEVEL_WARN, "probe_not_made", "why", why, "so_far", LOG_NUM((long long)n.failed + 1), NULL);
 }
 
-void server_probe_done(void *arg, uint64_t probe, enum check_status status, const char *output)
+static void on_done(void *arg, uint64_t probe, enum check_status status, const char *output)
 {
-    struct server *s = arg;
+    struct probes *p = arg;
     if (status == CHECK_NONE)
-        warn_of_probe(s, output);
-    if (s->successor.stage >= SUCCESSOR_WAITS)
+        warn_of_probe(p, output);
+    if (p->env->upgrade >= UPGRADE_SETTLING)
         status = CHECK_NONE; /* it would change the registry, which is about to go, or has gone */
-    core_probe_done(s->core, probe, status, output, turn_time(s->turn));
+    core_probe_done(p->env->core, probe, status, output, p->env->time);
 }
 
-static void warn_of_load(struct server *s, const struct probe_job *job)
+static void warn_of_load(struct probes *p, const struct probe_job *job)
 {
     struct health_counts n;
-    health_counts(s->health, &n);
-    if (job->late_ms > PROBE_LATE_MS && may_warn(s, &s->late_warned_ms)) {
+    health_counts(p->health, &n);
+    if (job->late_ms > PROBE_LATE_MS && may_warn(p, &p->late_warned_ms)) {
         log_event(LOG_LEVEL_WARN, "probes_late", "late_ms", LOG_NUM((long long)job->late_ms), "running",
                   LOG_NUM((long long)n.running), "waiting", LOG_NUM((long long)n.waiting), "why",
-                  n.running >= health_config(s->inputs->config)->max_probes
-                      ? "max_probes run already; many do not answer?"
-                      : "more became due than could be started",
+                  n.running >= health_config(p->env->config)->max_probes ? "max_probes run already; many do not answer?"
+                                                                         : "more became due than could be started",
                   NULL);
     }
-    if (n.checks > s->kept_probes && !s->has_warned_kept) {
-        s->has_warned_kept = true;
+    if (n.checks > p->env->max_probe_connections && !p->has_warned_kept) {
+        p->has_warned_kept = true;
         log_event(LOG_LEVEL_WARN, "few_probe_connections", "checks", LOG_NUM((long long)n.checks), "kept",
-                  LOG_NUM((long long)s->kept_probes), "why",
+                  LOG_NUM((long long)p->env->max_probe_connections), "why",
                   "probes beyond them connect anew each time; raise LimitNOFILE or ulimit -n", NULL);
     }
 }
 
-void server_probe(void *arg, const struct probe_job *job)
+void probes_run(struct probes *p, const struct probe_job *job)
 {
-    struct server *s = arg;
     struct err e;
-    warn_of_load(s, job);
-    if (prober_start(s->prober, job, &e) != 0)
-        server_probe_done(s, job->probe, CHECK_NONE, e.text);
+    warn_of_load(p, job);
+    if (prober_start(p->prober, job, &e) != 0)
+        on_done(p, job->probe, CHECK_NONE, e.text);
 }
+
+static int start(void *self, struct module_env *env, const void *files, struct err *e)
+{
+    struct probes *p = env->probes = self;
+    const struct prober_options o = {.loop = env->loop,
+                                     .ca_file = health_config(env->config)->ca_file,
+                                     .max_kept = env->max_probe_connections,
+                                     .seed = random_u64(),
+                                     .done = on_done,
+                                     .arg = p};
+    p->env = env;
+    p->health = core_parts(env->core)->health;
+    return prober_new(&o, &p->prober, e);
+}
+
+static int configure(void *self, const struct config *c, struct err *e)
+{
+    struct probes *p = self;
+    health_set_max_probes(p->health, health_config(c)->max_probes);
+    return prober_set_scripts(p->prober, c->scripts, c->n_scripts, e);
+}
+
+static void collect(const void *self, const struct module_env *env, struct metric_sink *sink)
+{
+    health_collect(core_parts(env->core)->health, env->max_probe_connections, sink);
+}
+
+static void stop(void *self)
+{
+    prober_free(((struct probes *)self)->prober);
+}
+
+const struct module probes_module = {
+    .size = sizeof(struct probes),
+    .stage = MODULE_STAGE_CORE,
+    .start = start,
+    .configure = configure,
+    .collect = collect,
+    .stop = stop,
+};

@@ -21,7 +21,7 @@ FILE *server_hosts_write(const struct server *s)
     FILE *f = fd >= 0 ? fdopen(fd, "w") : NULL;
     if (f == NULL)
         return NULL;
-    for (const struct host *h = hosts_each(s->hosts, NULL); h != NULL; h = hosts_each(s->hosts, h))
+    for (const struct host *h = hosts_each(s->env.hosts, NULL); h != NULL; h = hosts_each(s->env.hosts, h))
         for (unsigned i = 0; host_addresses_text(hosts_known(h), i, text) != NULL; i++)
             fprintf(f, "%s %s\n", hosts_name(h), text);
     (void)fflush(f);
@@ -33,8 +33,8 @@ static void publish(struct server *s)
 {
     struct event ev;
     do {
-        core_turn(s->core, turn_time(s->turn));
-    } while (residents_next(s->residents, &ev) && core_next_ms(s->core) == 0);
+        core_turn(s->env.core, s->env.time);
+    } while (residents_next(s->residents, &ev) && core_next_ms(s->env.core) == 0);
 }
 
 void server_hosts_take(struct server *s, int fd)
@@ -49,14 +49,14 @@ void server_hosts_take(struct server *s, int fd)
     while (fscanf(f, "%253s %45s", name, text) == 2) {
         bool is_v6 = strchr(text, ':') != NULL;
         if (strcmp(name, last) != 0) {
-            hosts_learn(s->hosts, last, &all, turn_time(s->turn)->mono_ms);
+            hosts_learn(s->env.hosts, last, &all, s->env.time->mono_ms);
             memset(&all, 0, sizeof(all));
             strcpy(last, name);
         }
         if (inet_pton(is_v6 ? AF_INET6 : AF_INET, text, address) == 1)
             host_addresses_add(&all, is_v6, address);
     }
-    hosts_learn(s->hosts, last, &all, turn_time(s->turn)->mono_ms);
+    hosts_learn(s->env.hosts, last, &all, s->env.time->mono_ms);
     fclose(f);
     publish(s);
 }

@@ -87,8 +87,8 @@ int predecessor_take_registry(struct server *s, struct err *e)
     struct handover_message m;
     char store[sizeof(p->store)];
     int at = 0;
-    snprintf(store, sizeof(store), "%s %s", s->store_vtable->name,
-             s->store_vtable->is_durable && s->store_path != NULL ? s->store_path : "");
+    snprintf(store, sizeof(store), "%s %s", s->env.store_vtable->name,
+             s->env.store_vtable->is_durable && s->store_path != NULL ? s->store_path : "");
     if (strcmp(store, p->store) != 0) {
         return err_set(e, ERR_BADARG, "[store] is not that of the running server (%s), which must be stopped for this",
                        p->store);
@@ -133,7 +133,7 @@ int server_open_sockets(struct server *s, bool replaces, struct err *e)
     if (rc == 0 && replaces)
         rc = find(&s->predecessor, s->inputs->config, &given, e);
     if (rc == 0)
-        rc = sockets_open(c, s->n_workers, &given, &s->sockets, e);
+        rc = sockets_open(c, s->env.n_workers, &given, &s->sockets, e);
     if (rc == 0)
         rc = sockets_open_list(http->listen, http->n_listen, c->server.user, &given, &s->sockets.http, e);
     if (rc == 0)
@@ -146,10 +146,8 @@ int server_open_sockets(struct server *s, bool replaces, struct err *e)
 
 void server_pause(struct server *s, bool is_paused)
 {
-    turn_hold(s->turn, is_paused);
-    control_pause(s->control, is_paused);
-    if (s->httpd != NULL)
-        httpd_pause(s->httpd, is_paused);
+    turn_hold(s->env.turn, is_paused);
+    modules_emit(&s->modules, is_paused ? MODULE_PAUSE : MODULE_RESUME);
 }
 
 int server_take_over(struct server *s, struct err *e)
@@ -160,6 +158,7 @@ int server_take_over(struct server *s, struct err *e)
         if (rc != 0)
             return rc;
         relieve(&s->predecessor);
+        s->env.upgrade = UPGRADE_NONE;
         sockets_own(&s->sockets);
         server_pause(s, false);
     }

@@ -25,6 +25,7 @@
 #include "base/log.h"
 #include "daemon/server.h"
 #include "daemon/upgrade/handover.h"
+#include "nameserver/module.h"
 #include "sys/sd_notify.h"
 
 #define TAKE_MS      60000 /* for a million instances on a slow disk */
@@ -32,15 +33,19 @@
 #define REOPEN_TRIES 200 /* of REOPEN_MS: a process that was killed may hold the file for a moment */
 #define REOPEN_MS    10
 
-bool successor_has_registry(const struct server *s)
+static void set_stage(struct server *s, enum successor_stage stage)
 {
-    return s->successor.stage >= SUCCESSOR_READS;
+    s->successor.stage = stage;
+    if (stage >= SUCCESSOR_READS)
+        s->env.upgrade = UPGRADE_HANDED_OVER;
+    else
+        s->env.upgrade = stage == SUCCESSOR_WAITS ? UPGRADE_SETTLING : UPGRADE_NONE;
 }
 
 static void part(struct server *s)
 {
     struct successor *x = &s->successor;
-    ev_io_stop(s->loop, &x->on_message);
+    ev_io_stop(s->env.loop, &x->on_message);
     if (x->fd >= 0)
         close(x->fd);
     x->fd = -1;
@@ -55,8 +60,8 @@ static void refuse(struct server *s, const char *why)
     log_event(LOG_LEVEL_WARN, "not_replaced", "pid", LOG_NUM(s->successor.pid), "why", why, NULL);
     handover_say(s->successor.fd, text); /* it sees the end in any case */
     part(s);
-    s->successor.stage = SUCCESSOR_NONE;
-    ev_io_start(s->loop, &s->successor.on_connect);
+    set_stage(s, SUCCESSOR_NONE);
+    ev_io_start(s->env.loop, &s->successor.on_connect);
 }
 
 /* ── sockets ── */
@@ -100,8 +105,8 @@ static int greet(struct server *s)
         rc = sockets_each(&s->sockets, send_socket, &to);
     if (rc == 0)
         rc = flush_sockets(s, &to.message);
-    snprintf(to.message.text, sizeof(to.message.text), "store %s %s", s->store_vtable->name,
-             s->store_vtable->is_durable && s->store_path != NULL ? s->store_path : "");
+    snprintf(to.message.text, sizeof(to.message.text), "store %s %s", s->env.store_vtable->name,
+             s->env.store_vtable->is_durable && s->store_path != NULL ? s->store_path : "");
     return rc == 0 ? handover_say(s->successor.fd, to.message.text) : rc;
 }
 
@@ -139,8 +144,8 @@ static const char *obstacle(pid_t pid)
 
 static bool is_settled(const struct server *s)
 {
-    return core_is_settled(s->core) && registry_next_ms(s->registry) > turn_time(s->turn)->now_ms &&
-           (s->httpd == NULL || httpd_is_settled(s->httpd));
+    return core_is_settled(s->env.core) && registry_next_ms(s->env.registry) > s->env.time->now_ms &&
+           !modules_status(&s->modules).has_pending;
 }
 
 /* Another store for the core; `vtable` NULL: the one that the server had. */
@@ -148,18 +153,18 @@ static int change_store(struct server *s, const struct store_vtable *vtable, str
 {
     struct store *store;
     const struct store_vtable *next = vtable != NULL ? vtable : s->successor.store;
-    int rc = next->open(s->store_path, turn_wake, s->turn, &store, e);
+    int rc = next->open(s->store_path, turn_wake, s->env.turn, &store, e);
     if (rc == 0) {
-        rc = server_store_carry(s->store, store, e);
+        rc = server_store_carry(s->env.store, store, e);
         if (rc != 0)
             next->close(store);
     }
     if (rc == 0) {
-        s->store_vtable->close(s->store);
-        s->successor.store = vtable != NULL ? s->store_vtable : NULL;
-        s->store_vtable = next;
-        s->store = store;
-        core_set_store(s->core, next, store);
+        s->env.store_vtable->close(s->env.store);
+        s->successor.store = vtable != NULL ? s->env.store_vtable : NULL;
+        s->env.store_vtable = next;
+        s->env.store = store;
+        core_set_store(s->env.core, next, store);
     }
     return rc;
 }
@@ -167,11 +172,11 @@ static int change_store(struct server *s, const struct store_vtable *vtable, str
 /* A store with a file lets go of it; one without is written into a file; a shared one needs neither. */
 static int release_registry(struct server *s, struct err *e)
 {
-    notifying_flush(s);
-    if (s->store_vtable->is_shared)
+    modules_emit(&s->modules, MODULE_SAVE);
+    if (s->env.store_vtable->is_shared)
         return 0;
-    return s->store_vtable->is_durable ? change_store(s, &store_memory, e)
-                                       : server_store_save(s, &s->successor.saved, e);
+    return s->env.store_vtable->is_durable ? change_store(s, &store_memory, e)
+                                           : server_store_save(s, &s->successor.saved, e);
 }
 
 static void give(struct server *s)
@@ -183,13 +188,13 @@ static void give(struct server *s)
         refuse(s, e.text);
         return;
     }
-    s->successor.stage = SUCCESSOR_READS;
+    set_stage(s, SUCCESSOR_READS);
     FILE *const memory[] = {server_hosts_write(s), server_leases_write(s)};
     const size_t n = sizeof(memory) / sizeof(memory[0]);
     for (size_t i = 0; i < n && memory[0] != NULL && memory[1] != NULL; i++)
         m.fds[m.n_fds++] = fileno(memory[i]);
-    snprintf(m.text, sizeof(m.text), "given %" PRIu64 " %" PRIu64 " %s", s->registry_id, registry_revision(s->registry),
-             s->successor.saved != NULL ? s->successor.saved : "");
+    snprintf(m.text, sizeof(m.text), "given %" PRIu64 " %" PRIu64 " %s", s->registry_id,
+             registry_revision(s->env.registry), s->successor.saved != NULL ? s->successor.saved : "");
     (void)!handover_send(s->successor.fd, &m); /* if it has gone, the loop tells */
     for (size_t i = 0; i < n; i++)
         if (memory[i] != NULL)
@@ -208,17 +213,15 @@ static void take_back(struct server *s)
         else if (rc == 0)
             server_store_mend(s);
     }
-    s->successor.stage = SUCCESSOR_NONE;
-    if (s->node != NULL)
-        cluster_retake(node_cluster(s->node), turn_time(s->turn)->wall_us);
+    set_stage(s, SUCCESSOR_NONE);
+    modules_emit(&s->modules, MODULE_RETAKE);
     if (rc != 0) {
         log_event(LOG_LEVEL_ERROR, "store_lost", "why", e.text, NULL);
-        s->end = SERVER_HAS_FAILED;
-        ev_break(s->loop, EVBREAK_ALL);
+        module_shut_down(&s->env, STOP_FAILED);
         return;
     }
     server_pause(s, false);
-    ev_io_start(s->loop, &s->successor.on_connect);
+    ev_io_start(s->env.loop, &s->successor.on_connect);
 }
 
 /* ── the end ── */
@@ -227,41 +230,26 @@ static void step_down(struct server *s)
 {
     char state[32];
     struct successor *x = &s->successor;
-    x->stage = SUCCESSOR_SERVES;
-    x->end_ms = turn_time(s->turn)->mono_ms + END_MS;
+    set_stage(s, SUCCESSOR_SERVES);
+    x->end_ms = s->env.time->mono_ms + END_MS;
     snprintf(state, sizeof(state), "MAINPID=%d", (int)x->pid);
     supervisor_tell(state);
     sockets_leave(&s->sockets);
     close(x->on_connect.fd); /* its name is the successor's */
     x->on_connect.fd = -1;
-    for (unsigned i = 0; i < s->n_workers; i++)
-        worker_finish(s->workers[i]);
+    for (unsigned i = 0; i < s->env.n_workers; i++)
+        worker_finish(s->env.nameserver->workers[i]);
 }
 
 /* The stage that all workers have reached. */
 static enum worker_stage workers_stage(const struct server *s)
 {
     enum worker_stage least = WORKER_IS_DONE;
-    for (unsigned i = 0; i < s->n_workers; i++) {
-        enum worker_stage one = worker_stage(s->workers[i]);
+    for (unsigned i = 0; i < s->env.n_workers; i++) {
+        enum worker_stage one = worker_stage(s->env.nameserver->workers[i]);
         least = one < least ? one : least;
     }
     return least;
-}
-
-static bool has_connections(const struct server *s)
-{
-    struct control_counts protocol;
-    struct httpd_counts http = {.open = 0};
-    control_counts(s->control, &protocol);
-    if (s->httpd != NULL)
-        httpd_counts(s->httpd, &http);
-    return protocol.open + http.open > 0;
-}
-
-static void on_abdicated(void *arg, int code, const char *why, const struct etcd_txn_result *result)
-{
-    ((struct server *)arg)->is_leaving = false; /* if etcd has not heard it the session ends by itself */
 }
 
 static void see_off(struct server *s)
@@ -270,17 +258,13 @@ static void see_off(struct server *s)
     if (!x->is_over && workers_stage(s) >= WORKER_FINISHES) {
         x->is_over = true;
         handover_say(x->fd, "over");
-        s->is_leaving = s->node != NULL && cluster_abdicate(node_cluster(s->node), on_abdicated, s);
-        control_finish(s->control);
-        if (s->httpd != NULL)
-            httpd_finish(s->httpd);
+        modules_emit(&s->modules, MODULE_FINISH);
         return;
     }
-    bool is_done = x->is_over && workers_stage(s) == WORKER_IS_DONE && !has_connections(s) && !s->is_leaving;
-    if (is_done || turn_time(s->turn)->mono_ms >= x->end_ms) {
-        s->end = SERVER_IS_REPLACED;
-        ev_break(s->loop, EVBREAK_ALL);
-    }
+    struct module_status now = modules_status(&s->modules);
+    bool is_done = x->is_over && workers_stage(s) == WORKER_IS_DONE && !now.has_connections && !now.is_leaving;
+    if (is_done || s->env.time->mono_ms >= x->end_ms)
+        module_shut_down(&s->env, STOP_REPLACED);
 }
 
 /* ── events ── */
@@ -294,13 +278,13 @@ static void on_gone(struct server *s)
     log_event(LOG_LEVEL_WARN, "not_replaced", "pid", LOG_NUM(x->pid), "why",
               "the new process has ended before it could serve", NULL);
     if (x->stage == SUCCESSOR_READS) {
-        x->stage = SUCCESSOR_FAILED;
+        set_stage(s, SUCCESSOR_FAILED);
         return;
     }
     if (x->stage == SUCCESSOR_WAITS)
         server_pause(s, false);
-    x->stage = SUCCESSOR_NONE;
-    ev_io_start(s->loop, &x->on_connect);
+    set_stage(s, SUCCESSOR_NONE);
+    ev_io_start(s->env.loop, &x->on_connect);
 }
 
 static void on_message(struct ev_loop *loop, struct ev_io *io, int events)
@@ -314,7 +298,7 @@ static void on_message(struct ev_loop *loop, struct ev_io *io, int events)
         on_gone(s);
     } else if (s->successor.stage == SUCCESSOR_STARTS && strcmp(m.text, "give") == 0) {
         server_pause(s, true);
-        s->successor.stage = SUCCESSOR_WAITS;
+        set_stage(s, SUCCESSOR_WAITS);
     } else if (s->successor.stage == SUCCESSOR_READS && strcmp(m.text, "serving") == 0) {
         step_down(s);
     }
@@ -334,8 +318,8 @@ static void on_connect(struct ev_loop *loop, struct ev_io *io, int events)
         return;
     }
     log_event(LOG_LEVEL_INFO, "being_replaced", "pid", LOG_NUM(x->pid), NULL);
-    x->stage = SUCCESSOR_STARTS;
-    x->end_ms = turn_time(s->turn)->mono_ms + TAKE_MS;
+    set_stage(s, SUCCESSOR_STARTS);
+    x->end_ms = s->env.time->mono_ms + TAKE_MS;
     ev_io_set(&x->on_message, x->fd, EV_READ);
     ev_io_start(loop, &x->on_message);
     if (greet(s) != 0)
@@ -356,14 +340,14 @@ static void end_late(struct successor *x, uint64_t now_ms)
 
 void successor_turn(struct server *s)
 {
-    end_late(&s->successor, turn_time(s->turn)->mono_ms);
+    end_late(&s->successor, s->env.time->mono_ms);
     switch (s->successor.stage) {
     case SUCCESSOR_WAITS:
         if (is_settled(s))
             give(s);
         break;
     case SUCCESSOR_FAILED:
-        if (s->node != NULL || core_is_settled(s->core))
+        if (s->env.store_vtable->is_shared || core_is_settled(s->env.core))
             take_back(s);
         break;
     case SUCCESSOR_SERVES:
@@ -385,7 +369,7 @@ void successor_await(struct server *s)
     ev_io_init(&x->on_connect, on_connect, fd, EV_READ);
     x->on_message.data = x->on_connect.data = s;
     if (fd >= 0) {
-        ev_io_start(s->loop, &x->on_connect);
+        ev_io_start(s->env.loop, &x->on_connect);
     } else {
         log_event(LOG_LEVEL_WARN, "not_replaceable", "why",
                   s->sockets.n_dns > 0 ? strerror(errno) : "it listens to no DNS", NULL);
@@ -397,10 +381,10 @@ void successor_stop(struct server *s)
     struct successor *x = &s->successor;
     if (x->on_connect.data == NULL)
         return;
-    ev_io_stop(s->loop, &x->on_connect);
+    ev_io_stop(s->env.loop, &x->on_connect);
     if (x->on_connect.fd >= 0)
         close(x->on_connect.fd);
-    if (x->stage == SUCCESSOR_READS && s->end == SERVER_IS_TOLD)
+    if (x->stage == SUCCESSOR_READS && s->env.stop == STOP_SIGNAL)
         (void)kill(x->pid, SIGTERM); /* it has all that it needs, and would go on: the service is to end */
     part(s);
 }

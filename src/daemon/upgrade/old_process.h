@@ -48,8 +48,6 @@ struct successor {
 void successor_await(struct server *s);
 /* At the end of each turn, after the core's. */
 void successor_turn(struct server *s);
-/* The registry is another process's: it changes here no more. */
-bool successor_has_registry(const struct server *s);
 /* Before the end. */
 void successor_stop(struct server *s);
 

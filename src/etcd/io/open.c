@@ -3,21 +3,45 @@
 #include "etcd/io/open.h"
 
 #include "etcd/io/client.h"
-#include "etcd/options.h"
+#include "sys/random.h"
+#include "sys/secret.h"
 
-int etcd_open(struct ev_loop *loop, const struct inputs *in, uint64_t seed, struct etcd **out, struct err *e)
+#define CERTIFICATE_FILE_MAX (1024 * 1024)
+
+int etcd_load_credentials(const struct config_etcd *c, void **password, struct err *e)
 {
-    const struct config *c = in->config;
-    const struct tls_files tls = {
-        .ca = etcd_config(c)->ca_file, .cert = etcd_config(c)->cert_file, .key = etcd_config(c)->key_file};
+    char *text = NULL;
+    struct tls *t = NULL;
+    int rc = password_load(c->password_file, &text, e);
+    *password = text;
+    if (rc == 0 && c->has_tls)
+        rc = tls_new(&(struct tls_files){.ca = c->ca_file, .cert = c->cert_file, .key = c->key_file}, &t, e);
+    tls_free(t);
+    return rc;
+}
+
+void etcd_read_certificate_expiry(const struct config_etcd *c, uint64_t *expiry_us)
+{
+    char *pem;
+    size_t len;
+    if (c->has_tls && c->cert_file != NULL &&
+        secret_load(c->cert_file, "cert_file", CERTIFICATE_FILE_MAX, false, &pem, &len, NULL) == 0) {
+        *expiry_us = tls_certificate_ends_us(pem);
+        secret_free(pem);
+    }
+}
+
+int etcd_open(struct ev_loop *loop, const struct config_etcd *c, const char *password, struct etcd **out, struct err *e)
+{
+    const struct tls_files tls = {.ca = c->ca_file, .cert = c->cert_file, .key = c->key_file};
     const struct etcd_client_options o = {
         .loop = loop,
-        .endpoints = (const char *const *)etcd_config(c)->endpoints,
-        .n_endpoints = etcd_config(c)->n_endpoints,
-        .tls = etcd_config(c)->has_tls ? &tls : NULL,
-        .user = etcd_config(c)->user,
-        .password = in->etcd_password,
-        .seed = seed,
+        .endpoints = (const char *const *)c->endpoints,
+        .n_endpoints = c->n_endpoints,
+        .tls = c->has_tls ? &tls : NULL,
+        .user = c->user,
+        .password = password,
+        .seed = random_u64(),
     };
     return etcd_client_new(&o, out, e);
 }

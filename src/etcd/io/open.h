@@ -1,14 +1,19 @@
-/* The client of etcd as the configuration has it, for the cluster, and for what is imported and exported. */
+/* Creates an etcd client from the [etcd] section, for the cluster and for import and export. */
 #ifndef ETCD_IO_OPEN_H
 #define ETCD_IO_OPEN_H
 
 #include <ev.h>
 
-#include "daemon/inputs.h"
 #include "etcd/etcd.h"
+#include "etcd/options.h"
 
-/* ERR_NOMEM, ERR_BADARG, ERR_IO (a certificate). etcd_client_free frees it. */
-int etcd_open(struct ev_loop *loop, const struct inputs *in, uint64_t seed, struct etcd **out,
+/* Reads the password into `*password` (NULL if there is none; free it with secret_free) and verifies that the TLS files
+ * are usable. Returns 0, ERR_IO, ERR_BADARG or ERR_NOMEM. */
+int etcd_load_credentials(const struct config_etcd *c, void **password, struct err *e) MUST_CHECK;
+/* Borrows `c` and `password`. Free the client with etcd_client_free. Returns the same errors. */
+int etcd_open(struct ev_loop *loop, const struct config_etcd *c, const char *password, struct etcd **out,
               struct err *e) MUST_CHECK;
+/* Stores the expiry of the client certificate (wall clock), unless there is none or its file is unreadable. */
+void etcd_read_certificate_expiry(const struct config_etcd *c, uint64_t *expiry_us);
 
 #endif

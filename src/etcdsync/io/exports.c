@@ -8,14 +8,13 @@
 #include <stdlib.h>
 
 #include "base/log.h"
-#include "cluster/io/module.h"
 #include "etcd/options.h"
+#include "sys/random.h"
 
 #define OUTLIVE_S 60 /* a restart, or the election of another leader, is no news to those who read */
 
 struct exports {
-    struct turn *turn;
-    struct node *node;
+    struct module_env *env;
     struct export *export;
     char waits[ERR_TEXT_MAX]; /* why; "": it does not */
 };
@@ -32,37 +31,36 @@ static void on_tell(void *arg, const char *why)
 
 static void on_wake(void *arg)
 {
-    turn_wake(((struct exports *)arg)->turn);
+    turn_wake(((struct exports *)arg)->env->turn);
 }
 
-static int make_export(struct exports *x, const struct imports_parts *parts)
+static int make_export(struct exports *x, struct etcd *etcd)
 {
-    const struct config *c = parts->inputs->config;
+    const struct config *c = x->env->config;
     const struct export_sink sink = {.arg = x, .tell = on_tell, .wake = on_wake};
     uint32_t outlive_s = 2 * etcd_config(c)->session_s; /* another leader comes when this one's session is over */
-    struct export_options o = {.ttl_s = outlive_s > OUTLIVE_S ? outlive_s : OUTLIVE_S, .seed = parts->seed};
+    struct export_options o = {.ttl_s = outlive_s > OUTLIVE_S ? outlive_s : OUTLIVE_S, .seed = random_u64()};
     struct import_source *sources;
     int rc = import_sources(etcd_config(c)->export, etcd_config(c)->n_export, c->dns.domains, c->dns.n_domains,
                             &sources, &o.n_sources);
     if (rc == 0) {
         o.sources = sources;
-        rc = export_new(&o, &sink, parts->registry, parts->etcd, &x->export);
+        rc = export_new(&o, &sink, x->env->registry, etcd, &x->export);
         free(sources);
     }
     return rc;
 }
 
-int exports_new(const struct imports_parts *parts, struct exports **out)
+int exports_new(struct module_env *env, struct etcd *etcd, struct exports **out)
 {
     *out = NULL;
-    if (etcd_config(parts->inputs->config)->n_export == 0)
+    if (etcd_config(env->config)->n_export == 0)
         return 0;
     struct exports *x = calloc(1, sizeof(*x));
     if (x == NULL)
         return ERR_NOMEM;
-    x->turn = parts->turn;
-    x->node = parts->node;
-    int rc = make_export(x, parts);
+    x->env = env;
+    int rc = make_export(x, etcd);
     if (rc != 0) {
         exports_free(x);
         return rc;
@@ -85,11 +83,11 @@ void exports_change(struct exports *x, const struct effect *change)
         export_change(x->export, change);
 }
 
-void exports_turn(struct exports *x, bool has_registry)
+void exports_turn(struct exports *x)
 {
     if (x != NULL) {
-        bool is_writer = has_registry && (x->node == NULL || cluster_is_leader(node_cluster(x->node)));
-        export_turn(x->export, is_writer, turn_time(x->turn)->mono_ms);
+        bool has_registry = x->env->upgrade == UPGRADE_NONE || x->env->upgrade == UPGRADE_SETTLING;
+        export_turn(x->export, has_registry && x->env->is_leader, x->env->time->mono_ms);
     }
 }
 

@@ -4,17 +4,16 @@
 #define ETCDSYNC_IO_EXPORTS_H
 
 #include "etcdsync/export.h"
-#include "etcdsync/io/imports.h"
+#include "sys/module.h"
 
 struct exports;
 
 /* `*out` is NULL if nothing is to be exported, and all others allow that. ERR_NOMEM. */
-int exports_new(const struct imports_parts *parts, struct exports **out) MUST_CHECK;
+int exports_new(struct module_env *env, struct etcd *etcd, struct exports **out) MUST_CHECK;
 void exports_free(struct exports *x);                                /* after the loop has ended, before the registry */
 void exports_change(struct exports *x, const struct effect *change); /* a hook of the core */
-/* At the end of each turn; and when there is work without an event: both on the clock of turns (mono_ms).
- * `has_registry`: no other process is about to take it, or to give it. */
-void exports_turn(struct exports *x, bool has_registry);
+/* At the end of each turn; and when there is work without an event: both on the clock of turns (mono_ms). */
+void exports_turn(struct exports *x);
 uint64_t exports_next_ms(const struct exports *x);
 /* Why etcd takes nothing; "": it does. */
 const char *exports_waits(const struct exports *x);

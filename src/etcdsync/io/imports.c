@@ -10,6 +10,7 @@
 
 #include "base/log.h"
 #include "etcd/options.h"
+#include "sys/random.h"
 
 #define PATIENCE_MS 5000 /* of a start */
 
@@ -19,7 +20,7 @@ static void carry_out(struct imports *m)
     for (size_t i = 0; i < m->effects.n; i++)
         if (m->patient_ms != 0 && m->effects.items[i].type == EFFECT_CHANGE)
             m->effects.items[i].u.change.is_quiet = true;
-    core_effects(m->parts.core, &m->effects, m->time);
+    core_effects(m->env->core, &m->effects, m->time);
     effects_clear(&m->effects);
 }
 
@@ -28,16 +29,16 @@ static void carry_out(struct imports *m)
 static int on_place(void *arg, const struct import_instance *i, const char *key, struct err *e)
 {
     struct imports *m = arg;
-    if (!m->has_registry)
+    if (m->env->upgrade == UPGRADE_HANDED_OVER)
         return ERR_NOMEM;
     char origin[sizeof(IMPORT_ORIGIN) + IMPORT_KEY_MAX];
-    const char *file = registry_origin(m->parts.registry, i->service, i->desc->id, ORIGIN_FILE);
+    const char *file = registry_origin(m->env->registry, i->service, i->desc->id, ORIGIN_FILE);
     if (file != NULL) {
         return err_set(e, ERR_BADARG, "instance \"%s\" of service \"%s\" is defined by %.128s, too", i->desc->id,
                        i->service, file);
     }
     snprintf(origin, sizeof(origin), IMPORT_ORIGIN "%s", key);
-    int rc = registry_place(m->parts.registry, i->service, i->desc, origin, m->time->now_ms, &m->effects, e);
+    int rc = registry_place(m->env->registry, i->service, i->desc, origin, m->time->now_ms, &m->effects, e);
     carry_out(m);
     return rc;
 }
@@ -45,11 +46,11 @@ static int on_place(void *arg, const struct import_instance *i, const char *key,
 static int on_take(void *arg, const struct import_instance *i)
 {
     struct imports *m = arg;
-    if (!m->has_registry)
+    if (m->env->upgrade == UPGRADE_HANDED_OVER)
         return ERR_NOMEM;
-    int rc = registry_unplace(m->parts.registry, i->service, i->desc->id, m->time->now_ms, &m->effects);
+    int rc = registry_unplace(m->env->registry, i->service, i->desc->id, m->time->now_ms, &m->effects);
     carry_out(m);
-    core_forget(m->parts.core, i->service, i->desc->id);
+    core_forget(m->env->core, i->service, i->desc->id);
     return rc;
 }
 
@@ -71,19 +72,19 @@ static void on_tell(void *arg, const char *key, const char *why)
 
 static void on_wake(void *arg)
 {
-    turn_wake(((struct imports *)arg)->parts.turn);
+    turn_wake(((struct imports *)arg)->env->turn);
 }
 
-static int make_import(struct imports *m)
+static int make_import(struct imports *m, struct etcd *etcd)
 {
-    const struct config *c = m->parts.inputs->config;
-    bool is_shared = m->parts.node != NULL;
+    const struct config *c = m->env->config;
+    bool is_shared = m->env->cluster != NULL;
     const struct import_sink sink = {.arg = m,
                                      .place = is_shared ? imports_want : on_place,
                                      .take = is_shared ? imports_take : on_take,
                                      .tell = on_tell,
                                      .wake = on_wake};
-    struct import_options o = {.limits = c->registry.options.limits, .seed = m->parts.seed};
+    struct import_options o = {.limits = c->registry.options.limits, .seed = random_u64()};
     struct import_source *sources;
     int rc = import_sources(etcd_config(c)->import, etcd_config(c)->n_import, c->dns.domains, c->dns.n_domains,
                             &sources, &o.n_sources);
@@ -91,32 +92,32 @@ static int make_import(struct imports *m)
         sources[i].is_marked = is_shared;
     if (rc == 0) {
         o.sources = sources;
-        rc = import_new(&o, &sink, m->parts.etcd, &m->import);
+        rc = import_new(&o, &sink, etcd, &m->import);
         free(sources);
     }
     return rc;
 }
 
-int imports_new(const struct imports_parts *parts, struct imports **out)
+int imports_new(struct module_env *env, struct etcd *etcd, struct imports **out)
 {
     *out = NULL;
-    if (etcd_config(parts->inputs->config)->n_import == 0)
+    if (etcd_config(env->config)->n_import == 0)
         return 0;
     struct imports *m = calloc(1, sizeof(*m));
     if (m == NULL)
         return ERR_NOMEM;
-    m->parts = *parts;
-    m->time = turn_time(parts->turn);
-    m->patient_ms = parts->node == NULL ? m->time->mono_ms + PATIENCE_MS : 0; /* a cluster's registry has them */
+    m->env = env;
+    m->time = env->time;
+    m->patient_ms = env->cluster == NULL ? m->time->mono_ms + PATIENCE_MS : 0; /* a cluster's registry has them */
     m->look_ms = UINT64_MAX;
     list_init(&m->due);
     effects_init(&m->effects);
-    int rc = make_import(m);
+    int rc = make_import(m, etcd);
     if (rc != 0) {
         imports_free(m);
         return rc;
     }
-    m->request = core_add_reply_handler(parts->core, imports_reply, m) | 1;
+    m->request = core_add_reply_handler(env->core, imports_reply, m) | 1;
     *out = m;
     return 0;
 }
@@ -131,12 +132,30 @@ void imports_free(struct imports *m)
     }
 }
 
-void imports_turn(struct imports *m, bool has_registry)
+/* The initial import has completed or timed out. */
+static void finish_startup(struct module_env *env, bool is_complete)
+{
+    if (!is_complete && env->upgrade == UPGRADE_TAKING_OVER) {
+        log_event(LOG_LEVEL_ERROR, "start_failed", "why",
+                  "etcd does not give what is to be imported; the running server, which may have it, goes on", NULL);
+        module_shut_down(env, STOP_FAILED);
+        return;
+    }
+    if (!is_complete) {
+        log_event(LOG_LEVEL_WARN, "import_late", "why", "etcd has not given all of it in time", "now",
+                  "names are answered without the rest", NULL);
+    }
+    env->emit(env, MODULE_SYNCED);
+    changes_restart(core_parts(env->core)->changes, registry_revision(env->registry)); /* the import was quiet */
+    env->emit(env, MODULE_HISTORY_CHANGED);
+    answers_set_view(env->answers, VIEW_CURRENT);
+}
+
+void imports_turn(struct imports *m)
 {
     struct import_counts now;
     if (m == NULL)
         return;
-    m->has_registry = has_registry;
     import_turn(m->import, m->time->mono_ms);
     import_counts(m->import, &now);
     if (now.is_complete && !m->is_complete) {
@@ -144,11 +163,11 @@ void imports_turn(struct imports *m, bool has_registry)
         log_event(LOG_LEVEL_INFO, "imported", "keys", LOG_NUM((long long)now.keys), "instances",
                   LOG_NUM((long long)now.instances), NULL);
     }
-    if (m->parts.node != NULL) {
+    if (m->env->cluster != NULL) {
         imports_lead(m);
     } else if (m->patient_ms != 0 && (now.is_complete || m->time->mono_ms >= m->patient_ms)) {
         m->patient_ms = 0;
-        m->parts.ready(m->parts.arg, now.is_complete);
+        finish_startup(m->env, now.is_complete);
     }
 }
 
@@ -157,7 +176,7 @@ uint64_t imports_next_ms(const struct imports *m)
     if (m == NULL)
         return UINT64_MAX;
     uint64_t next_ms = import_next_ms(m->import);
-    uint64_t own_ms = m->parts.node != NULL ? imports_lead_ms(m) : m->patient_ms != 0 ? m->patient_ms : UINT64_MAX;
+    uint64_t own_ms = m->env->cluster != NULL ? imports_lead_ms(m) : m->patient_ms != 0 ? m->patient_ms : UINT64_MAX;
     return own_ms < next_ms ? own_ms : next_ms;
 }
 

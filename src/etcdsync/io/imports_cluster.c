@@ -15,7 +15,6 @@
 #include <string.h>
 
 #include "base/log.h"
-#include "cluster/io/module.h"
 
 #define AGAIN_MS 5000    /* after a request was refused */
 #define TELL_MS  3600000 /* between two lines of log about that */
@@ -33,7 +32,7 @@ static int add_due(struct imports *m, const char *service, const char *id)
     strcpy(d->service, service); /* both are names that were checked */
     strcpy(d->id, id);
     list_push(&m->due, &d->link);
-    turn_wake(m->parts.turn);
+    turn_wake(m->env->turn);
     return 0;
 }
 
@@ -53,7 +52,7 @@ int imports_want(void *arg, const struct import_instance *i, const char *key, st
 static void settle(struct imports *m, const struct due *d)
 {
     const struct import_instance *wanted = import_find(m->import, d->service, d->id);
-    const struct instance *there = registry_find(m->parts.registry, d->service, d->id);
+    const struct instance *there = registry_find(m->env->registry, d->service, d->id);
     struct event ev = {.request = m->request, .service = d->service, .id = d->id};
     if (there != NULL && !description_is_imported(there->desc))
         return;
@@ -61,10 +60,10 @@ static void settle(struct imports *m, const struct due *d)
         ev.type = EVENT_REGISTER;
         ev.u.reg.desc = wanted->desc;
         ev.u.reg.is_imported = true;
-        core_event(m->parts.core, &ev, m->time);
+        core_event(m->env->core, &ev, m->time);
     } else if (wanted == NULL && there != NULL) {
         ev.type = EVENT_DEREGISTER;
-        core_event(m->parts.core, &ev, m->time);
+        core_event(m->env->core, &ev, m->time);
     }
 }
 
@@ -97,8 +96,7 @@ void imports_change(struct imports *m, const struct effect *change)
 static int look_for_orphans(struct imports *m)
 {
     int rc = 0;
-    for (struct service *s = registry_each(m->parts.registry, NULL); s != NULL;
-         s = registry_each(m->parts.registry, s)) {
+    for (struct service *s = registry_each(m->env->registry, NULL); s != NULL; s = registry_each(m->env->registry, s)) {
         for (struct list *at = s->ordered.next; at != &s->ordered && rc == 0; at = at->next) {
             const struct instance *i = CONTAINER_OF(at, struct instance, link);
             if (description_is_imported(i->desc) && import_find(m->import, s->name, i->desc->id) == NULL)
@@ -121,11 +119,11 @@ void imports_lead(struct imports *m)
 {
     struct import_counts now;
     import_counts(m->import, &now);
-    bool is_leader = now.is_complete && m->has_registry && cluster_is_leader(node_cluster(m->parts.node));
+    bool is_leader = now.is_complete && m->env->upgrade != UPGRADE_HANDED_OVER && m->env->is_leader;
     if (is_leader && (!m->is_leader || m->time->mono_ms >= m->look_ms))
         m->look_ms = look(m) == 0 ? UINT64_MAX : m->time->mono_ms + AGAIN_MS;
     m->is_leader = is_leader;
-    while (!list_is_empty(&m->due) && !(is_leader && core_is_full(m->parts.core))) {
+    while (!list_is_empty(&m->due) && !(is_leader && core_is_full(m->env->core))) {
         struct due *d = CONTAINER_OF(m->due.next, struct due, link);
         if (is_leader)
             settle(m, d);

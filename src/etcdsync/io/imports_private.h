@@ -7,12 +7,11 @@
 #include "etcdsync/io/imports.h"
 
 struct imports {
-    struct imports_parts parts;
+    struct module_env *env;
     uint64_t patient_ms; /* until when a start waits; 0: it does not, any more */
     const struct loop_time *time;
     struct import *import;
     struct effects effects;
-    bool has_registry;        /* no other process does */
     bool is_complete;         /* and the log knows it */
     char waits[ERR_TEXT_MAX]; /* for etcd, and why; "": it does not */
 

@@ -1,5 +1,5 @@
 /* Metrics of the import from etcd and the export to etcd. */
-#include "etcdsync/io/metrics.h"
+#include "etcdsync/io/module.h"
 
 struct etcdsync_values {
     struct import_counts import;

@@ -4,14 +4,17 @@
 
 #include "forward/io/module.h"
 
+#include <stdlib.h>
 #include <string.h>
 
 #include "base/io/clock.h"
 #include "base/log.h"
 #include "forward/options.h"
 #include "net/netconf.h"
+#include "resolver/io/cares.h"
+#include "sys/random.h"
 
-#define LOOK_S      2.0
+#define POLL_S      2.0
 #define SYSTEM_FILE "/etc/resolv.conf"
 
 struct gathering {
@@ -215,32 +218,47 @@ void forwarding_clients(const struct config_clients *c, struct acl *a)
     forwarding_networks(c, add_to_acl, a);
 }
 
-void forwarding_options(const struct forwarding *f, const struct config *c, const struct sockets *sockets,
-                        struct worker_options *out, struct forward_options *names)
+/* Recomputes the options of the workers and the resolver. Logs unreadable files and other problems. */
+static void update_options(struct forwarding *f)
 {
-    struct gathering g = {.forwarding = f, .sockets = sockets, .o = &out->forward};
-    memset(&out->forward, 0, sizeof(out->forward));
-    if (forward_config(c)->n_upstreams > 0)
-        add_route(&g, forward_config(c), 0);
-    for (size_t i = 0; i < forward_config(c)->n_domains; i++)
-        add_route(&g, &forward_config(c)->domains[i], (uint32_t)i + 1);
-    choose_for_names(&g, forward_config(c), names);
-    out->forward.timeout_ms = forward_config(c)->timeout_ms;
-    out->forward.tries = forward_config(c)->tries;
-    out->forward.has_random_case = forward_config(c)->has_random_case;
-    out->forward.cache_bytes = forward_config(c)->cache;
-    out->forward.stale_ms = forward_config(c)->serve_stale_ms;
-    out->outside.is_forwarding = out->forward.table.n_routes > 0;
-    forwarding_clients(&forward_config(c)->allow, &out->outside.allow);
+    const struct config_forward *c = forward_config(f->env->config);
+    struct gathering g = {.forwarding = f, .sockets = f->env->sockets, .o = &f->options};
+    struct forward_options resolver;
+    memset(&f->options, 0, sizeof(f->options));
+    if (c->n_upstreams > 0)
+        add_route(&g, c, 0);
+    for (size_t i = 0; i < c->n_domains; i++)
+        add_route(&g, &c->domains[i], (uint32_t)i + 1);
+    choose_for_names(&g, c, &resolver);
+    f->options.timeout_ms = c->timeout_ms;
+    f->options.tries = c->tries;
+    f->options.has_random_case = c->has_random_case;
+    f->options.cache_bytes = c->cache;
+    f->options.stale_ms = c->serve_stale_ms;
+    f->options.mark = f->loop_token;
+    f->outside.is_forwarding = f->options.table.n_routes > 0;
+    forwarding_clients(&c->allow, &f->outside.allow);
+    resolver_configure(f->env->resolver, &resolver.table);
+}
+
+void forwarding_configure_resolver(struct module_env *env)
+{
+    update_options(&(struct forwarding){.env = env});
+}
+
+static void update_workers(struct forwarding *f)
+{
+    update_options(f);
+    f->env->emit(f->env, MODULE_UPSTREAMS_CHANGED);
 }
 
 /* ── files and names that change ── */
 
 /* Looks by itself: inotify does not tell of a file that a link leads to, which resolv.conf often is, and may not be
  * there yet when this host starts. */
-static void on_look(struct ev_loop *loop, struct ev_timer *look, int events)
+static void on_poll(struct ev_loop *loop, struct ev_timer *timer, int events)
 {
-    struct forwarding *f = look->data;
+    struct forwarding *f = timer->data;
     bool has_changed = false;
     for (size_t i = 0; i < f->n_files; i++) {
         uint64_t digest = host_name_servers_digest(f->files[i].path);
@@ -257,13 +275,13 @@ static void on_look(struct ev_loop *loop, struct ev_timer *look, int events)
         has_changed = true;
     }
     if (has_changed)
-        f->changed(f->arg);
+        update_workers(f);
 }
 
 static void on_host(struct host_follower *follower)
 {
-    const struct forwarding *f = CONTAINER_OF(follower, struct forwarding_host, follower)->owner;
-    f->changed(f->arg);
+    struct forwarding *f = CONTAINER_OF(follower, struct forwarding_host, follower)->owner;
+    update_workers(f);
 }
 
 static void watch_file(struct forwarding *f, const char *path)
@@ -278,7 +296,7 @@ static void watch_host(struct forwarding *f, const char *name)
         return;
     struct forwarding_host *host = &f->hosts[f->n_hosts];
     *host = (struct forwarding_host){.owner = f, .name = name, .follower = {.told = on_host, .is_urgent = true}};
-    if (hosts_follow(f->resolved, name, clock_mono_ms(), &host->follower) == 0)
+    if (hosts_follow(f->env->hosts, name, clock_mono_ms(), &host->follower) == 0)
         f->n_hosts++;
     else
         log_event(LOG_LEVEL_WARN, "forward_host", "name", name, "why", "out of memory", NULL);
@@ -295,24 +313,57 @@ static void watch_section(struct forwarding *f, const struct config_forward *sec
     }
 }
 
-void forwarding_watch(struct forwarding *f, const struct config *c)
+static void unwatch(struct forwarding *f)
 {
-    forwarding_stop(f);
-    watch_section(f, forward_config(c));
-    for (size_t i = 0; i < forward_config(c)->n_domains; i++)
-        watch_section(f, &forward_config(c)->domains[i]);
-    if (has_only_hosts(forward_config(c)))
-        watch_file(f, SYSTEM_FILE); /* for the names of hosts */
-    f->networks = host_networks_digest();
-    ev_timer_init(&f->look, on_look, LOOK_S, LOOK_S);
-    f->look.data = f;
-    ev_timer_start(f->loop, &f->look);
-}
-
-void forwarding_stop(struct forwarding *f)
-{
-    ev_timer_stop(f->loop, &f->look);
     for (size_t i = 0; i < f->n_hosts; i++)
-        hosts_leave(f->resolved, &f->hosts[i].follower);
+        hosts_leave(f->env->hosts, &f->hosts[i].follower);
     f->n_files = f->n_hosts = 0;
 }
+
+/* ── module ── */
+
+static void reloaded(void *self, const void *files)
+{
+    struct forwarding *f = self;
+    const struct config_forward *c = forward_config(f->env->config);
+    unwatch(f);
+    watch_section(f, c);
+    for (size_t i = 0; i < c->n_domains; i++)
+        watch_section(f, &c->domains[i]);
+    if (has_only_hosts(c))
+        watch_file(f, SYSTEM_FILE); /* the resolver falls back to it */
+    f->networks = host_networks_digest();
+    ev_timer_again(f->env->loop, &f->poll);
+    update_options(f);
+}
+
+static int start(void *self, struct module_env *env, const void *files, struct err *e)
+{
+    struct forwarding *f = env->forwarding = self;
+    f->env = env;
+    f->loop_token = random_u64();
+    ev_timer_init(&f->poll, on_poll, POLL_S, POLL_S);
+    f->poll.data = f;
+    reloaded(f, files);
+    forwarding_start_monitor(f);
+    f->workers = calloc(env->n_workers, sizeof(*f->workers));
+    return f->workers != NULL ? 0 : ERR_NOMEM;
+}
+
+static void stop(void *self)
+{
+    struct forwarding *f = self;
+    ev_timer_stop(f->env->loop, &f->poll);
+    ev_timer_stop(f->env->loop, &f->monitor);
+    unwatch(f);
+    free(f->workers);
+}
+
+const struct module forward_module = {
+    .size = sizeof(struct forwarding),
+    .stage = MODULE_STAGE_DNS,
+    .start = start,
+    .reloaded = reloaded,
+    .collect = forwarding_collect,
+    .stop = stop,
+};

@@ -1,7 +1,5 @@
-/* The HTTP interface, from configuration to listening.
- *
- * Its key may be for root alone, so it is read with the certificates before root is given up. The interface itself is
- * made last, when everything is registered that a store and files bring back: it looks at all of it once. */
+/* The TLS key may be readable only by root, so it is read before privileges are dropped. The server starts after the
+ * stored instances and the service files are loaded, because it indexes the whole registry once. */
 #include "config.h" /* _GNU_SOURCE */
 
 #include <arpa/inet.h>
@@ -10,70 +8,81 @@
 #include <string.h>
 
 #include "base/log.h"
-#include "daemon/server.h"
+#include "http/io/module.h"
+#include "http/io/server.h"
 #include "http/options.h"
+#include "http/tokens.h"
 #include "net/netconf.h"
+#include "net/sockets.h"
 #include "net/tls.h"
-#include "sys/random.h"
+#include "notify/io/module.h"
 #include "sys/secret.h"
 
-#define PEM_MAX (1024 * 1024)
+#define FILE_MAX (1024 * 1024) /* bytes of a PEM or token file */
 
-struct http_secrets {
-    char *certificate, *key, *client_ca;
+struct http_state {
+    struct module_env *env;
+    struct httpd *httpd;
+    struct httpd_tls tls;         /* wiped after the startup */
+    const char *certificate_path; /* NULL without HTTPS */
+    uint64_t certificate_digest, certificate_expiry_us;
+    char address[ADDRESS_TEXT_MAX];
 };
 
-void server_http_forget(struct server *s)
+static bool is_enabled(const struct config *c)
 {
-    if (s->http_secrets != NULL) {
-        secret_free(s->http_secrets->certificate);
-        secret_free(s->http_secrets->key);
-        secret_free(s->http_secrets->client_ca);
-        free(s->http_secrets);
-        s->http_secrets = NULL;
-    }
+    return http_config(c)->n_listen + http_config(c)->n_tls_listen > 0;
 }
 
-int server_http_secrets(struct server *s, struct err *e)
+static int load_tokens(struct config *c, void **files, struct err *e)
 {
-    const struct config *c = s->inputs->config;
+    const char *path = http_config(c)->tokens;
+    struct http_tokens *tokens = NULL;
+    char *text;
     size_t len;
-    if (http_config(c)->n_tls_listen == 0)
+    if (path == NULL)
         return 0;
-    struct http_secrets *secrets = s->http_secrets = calloc(1, sizeof(*secrets));
-    if (secrets == NULL)
-        return ERR_NOMEM;
-    s->http_certificate = host_file_digest(http_config(c)->tls_cert);
-    int rc = secret_load(http_config(c)->tls_cert, "tls_cert", PEM_MAX, false, &secrets->certificate, &len, e);
-    if (rc == 0)
-        rc = secret_load(http_config(c)->tls_key, "tls_key", PEM_MAX, true, &secrets->key, &len, e);
-    if (rc == 0 && http_config(c)->tls_client_ca != NULL)
-        rc = secret_load(http_config(c)->tls_client_ca, "tls_client_ca", PEM_MAX, false, &secrets->client_ca, &len, e);
+    int rc = secret_load(path, "tokens", FILE_MAX, true, &text, &len, e);
+    if (rc == 0) {
+        rc = http_tokens_parse(text, len, path, &tokens, e);
+        secret_free(text);
+    }
+    *files = tokens;
     return rc;
 }
 
-/* Whoever renews certificates reloads then. The key may be root's alone, so a reload cannot take the new ones. */
-void server_http_look(const struct server *s)
+static void free_tokens(void *tokens)
 {
-    uint64_t now = s->http_certificate != 0 ? host_file_digest(http_config(s->first->config)->tls_cert) : 0;
-    if (now != 0 && now != s->http_certificate) {
-        log_event(LOG_LEVEL_WARN, "restart_needed", "options", "http.tls_cert", "why",
-                  "the file has changed, and a reload does not read it: restart, or use rollcalld --replace", NULL);
-    }
+    http_tokens_free(tokens);
 }
 
-void server_http_limits(const struct config *c, struct httpd_limits *out)
+static int read_tls_files(void *self, struct module_env *env, struct err *e)
 {
-    *out = (struct httpd_limits){
-        .clients = http_config(c)->clients,
-        .clients_per_address = http_config(c)->clients_per_address,
-        .body_max = http_config(c)->body_max,
-        .idle_ms = http_config(c)->idle_ms,
-        .names = {{c->dns.domains, c->dns.n_domains}, {http_config(c)->names, http_config(c)->n_names}},
-    };
+    struct http_state *s = self;
+    const struct config_http *c = http_config(env->config);
+    size_t len;
+    if (c->n_tls_listen == 0)
+        return 0;
+    s->certificate_path = c->tls_cert;
+    s->certificate_digest = host_file_digest(c->tls_cert);
+    int rc = secret_load(c->tls_cert, "tls_cert", FILE_MAX, false, &s->tls.certificate, &len, e);
+    if (rc == 0)
+        rc = secret_load(c->tls_key, "tls_key", FILE_MAX, true, &s->tls.key, &len, e);
+    if (rc == 0 && c->tls_client_ca != NULL)
+        rc = secret_load(c->tls_client_ca, "tls_client_ca", FILE_MAX, false, &s->tls.client_ca, &len, e);
+    return rc;
 }
 
-static int listen_to(struct server *s, const struct socket_list *list, bool is_tls)
+static void wipe_tls_files(void *self)
+{
+    struct http_state *s = self;
+    secret_free(s->tls.certificate);
+    secret_free(s->tls.key);
+    secret_free(s->tls.client_ca);
+    s->tls = (struct httpd_tls){.certificate = NULL};
+}
+
+static int listen_to(struct http_state *s, const struct socket_list *list, bool is_tls)
 {
     int rc = 0;
     for (size_t i = 0; rc == 0 && i < list->n; i++)
@@ -82,59 +91,116 @@ static int listen_to(struct server *s, const struct socket_list *list, bool is_t
 }
 
 /* Where other machines find this one, as far as the configuration knows. */
-static void set_address(struct server *s)
+static void set_address(struct http_state *s)
 {
-    const struct config *c = s->inputs->config;
-    const struct socket_list *lists[] = {&s->sockets.http, &s->sockets.http_tls, &s->sockets.registry};
+    const struct config *c = s->env->config;
+    const struct socket_list *lists[] = {&s->env->sockets->http, &s->env->sockets->http_tls,
+                                         &s->env->sockets->registry};
     if (c->registry.services_address != NULL) {
-        snprintf(s->http_address, sizeof(s->http_address), "%.*s", (int)strcspn(c->registry.services_address, ","),
+        snprintf(s->address, sizeof(s->address), "%.*s", (int)strcspn(c->registry.services_address, ","),
                  c->registry.services_address);
         return;
     }
-    snprintf(s->http_address, sizeof(s->http_address), "127.0.0.1");
+    snprintf(s->address, sizeof(s->address), "127.0.0.1");
     for (size_t i = 0; i < sizeof(lists) / sizeof(lists[0]); i++) {
         for (size_t k = 0; k < lists[i]->n; k++) {
             const struct config_listen *at = &lists[i]->at[k];
             if (!listen_is_wildcard(at) && !config_listen_is_local(at)) {
-                inet_ntop(at->is_v6 ? AF_INET6 : AF_INET, at->address, s->http_address, sizeof(s->http_address));
+                inet_ntop(at->is_v6 ? AF_INET6 : AF_INET, at->address, s->address, sizeof(s->address));
                 return;
             }
         }
     }
 }
 
-int server_http_new(struct server *s, struct err *e)
+static int start(void *self, struct module_env *env, const void *tokens, struct err *e)
 {
-    const struct config *c = s->inputs->config;
-    if (s->sockets.http.n + s->sockets.http_tls.n == 0)
-        return 0;
+    struct http_state *s = self;
+    bool has_tls = s->certificate_path != NULL;
+    s->env = env;
+    s->certificate_expiry_us = has_tls ? tls_certificate_ends_us(s->tls.certificate) : 0;
     set_address(s);
-    struct httpd_tls tls = {.certificate = NULL};
-    struct httpd_options o = {
-        .loop = s->loop,
-        .core = s->core,
-        .time = turn_time(s->turn),
-        .version = PACKAGE_VERSION,
-        .node = s->node != NULL ? node_name(s->node) : s->id,
-        .node_address = s->http_address,
-        .notices = s->notifying.notices,
-        .reader = answers_reader(s->answers, s->n_workers),
-        .app = {.arg = s, .collect = server_collect, .is_unready = server_is_unready},
-        .registry = &c->registry.options,
-        .tokens = s->inputs->tokens,
-        .seed = random_u64(),
-    };
-    if (s->http_secrets != NULL) {
-        tls = (struct httpd_tls){.certificate = s->http_secrets->certificate,
-                                 .key = s->http_secrets->key,
-                                 .client_ca = s->http_secrets->client_ca};
-        o.tls = &tls;
-    }
-    server_http_limits(c, &o.limits);
-    s->notifying.troubles.http_ends_us = o.tls != NULL ? tls_certificate_ends_us(o.tls->certificate) : 0;
-    int rc = httpd_new(&o, &s->httpd, e);
-    server_http_forget(s);
-    if (rc == 0)
-        rc = listen_to(s, &s->sockets.http, false);
-    return rc == 0 ? listen_to(s, &s->sockets.http_tls, true) : rc;
+    int rc = httpd_new(env, s->address, has_tls ? &s->tls : NULL, &s->httpd, e);
+    wipe_tls_files(s);
+    if (rc != 0)
+        return rc;
+    httpd_configure(s->httpd, env->config, tokens);
+    rc = listen_to(s, &env->sockets->http, false);
+    return rc == 0 ? listen_to(s, &env->sockets->http_tls, true) : rc;
 }
+
+/* Tools that renew certificates usually request a reload, but the server may no longer be able to read the key. */
+static void reloaded(void *self, const void *tokens)
+{
+    struct http_state *s = self;
+    httpd_configure(s->httpd, s->env->config, tokens);
+    uint64_t digest = s->certificate_digest != 0 ? host_file_digest(s->certificate_path) : 0;
+    if (digest != 0 && digest != s->certificate_digest) {
+        log_event(LOG_LEVEL_WARN, "restart_needed", "options", "http.tls_cert", "why",
+                  "the file has changed, and a reload does not read it: restart, or use rollcalld --replace", NULL);
+    }
+}
+
+static void on_event(void *self, enum module_event event)
+{
+    struct http_state *s = self;
+    if (event == MODULE_FLUSH)
+        httpd_flush(s->httpd);
+    else if (event == MODULE_PAUSE || event == MODULE_RESUME)
+        httpd_pause(s->httpd, event == MODULE_PAUSE);
+    else if (event == MODULE_FINISH)
+        httpd_finish(s->httpd);
+    else if (event == MODULE_CERTIFICATE_CHECK)
+        alerting_check_certificate(s->env->alerting, "certificate of [http]", s->certificate_expiry_us);
+}
+
+static void on_change(void *self, const struct effect *change)
+{
+    httpd_change(((struct http_state *)self)->httpd, change);
+}
+
+static uint64_t next_ms(const void *self)
+{
+    const struct http_state *s = self;
+    return clock_convert(httpd_next_ms(s->httpd), s->env->time->now_ms, s->env->time->mono_ms);
+}
+
+static void status(const void *self, struct module_status *out)
+{
+    const struct http_state *s = self;
+    struct httpd_counts now;
+    if (s->env->upgrade == UPGRADE_SETTLING) {
+        out->has_pending |= !httpd_is_settled(s->httpd);
+    } else if (s->env->upgrade == UPGRADE_HANDED_OVER) {
+        httpd_counts(s->httpd, &now);
+        out->has_connections |= now.open > 0;
+    }
+}
+
+static void collect(const void *self, const struct module_env *env, struct metric_sink *sink)
+{
+    httpd_collect(((const struct http_state *)self)->httpd, sink);
+}
+
+static void stop(void *self)
+{
+    httpd_free(((struct http_state *)self)->httpd);
+}
+
+const struct module http_module = {
+    .size = sizeof(struct http_state),
+    .stage = MODULE_STAGE_RESTORED,
+    .is_enabled = is_enabled,
+    .load = load_tokens,
+    .unload = free_tokens,
+    .open = read_tls_files,
+    .start = start,
+    .reloaded = reloaded,
+    .on_event = on_event,
+    .on_change = on_change,
+    .next_ms = next_ms,
+    .status = status,
+    .collect = collect,
+    .stop = stop,
+    .fini = wipe_tls_files,
+};

@@ -19,6 +19,8 @@
 #include "http/cache.h"
 #include "http/consul/ids.h"
 #include "http/io/server_private.h"
+#include "notify/io/module.h"
+#include "sys/random.h"
 
 #define RUN_MS       10    /* requests and wakes of a turn: what else is due waits for no longer */
 #define MEMORY_LIMIT 12288 /* of the library, for each connection: the head of a request must fit */
@@ -170,53 +172,53 @@ void httpd_finish(struct httpd *h)
 
 /* ── life ── */
 
-int httpd_new(const struct httpd_options *o, struct httpd **out, struct err *e)
+int httpd_new(struct module_env *env, const char *address, const struct httpd_tls *tls, struct httpd **out,
+              struct err *e)
 {
     struct httpd *h = calloc(1, sizeof(*h));
     if (h == NULL)
         return err_set(e, ERR_NOMEM, "%s", err_meaning(ERR_NOMEM));
-    const struct core_parts *parts = core_parts(o->core);
+    const struct core_parts *parts = core_parts(env->core);
     uint64_t revision = registry_revision(parts->registry);
-    h->loop = o->loop;
-    h->core = o->core;
-    h->key = o->seed;
+    h->loop = env->loop;
+    h->core = env->core;
+    h->key = random_u64();
     h->server = (struct http_server){
         .parts = parts,
-        .time = o->time,
-        .version = o->version,
-        .node = o->node,
-        .node_address = o->node_address,
-        .rng = {.state = o->seed},
+        .time = env->time,
+        .version = PACKAGE_VERSION,
+        .node = env->node_name,
+        .node_address = address,
+        .rng = {.state = random_u64()},
         .catalog_revision = revision,
         .end_revision = revision,
-        .notices = o->notices,
-        .reader = o->reader,
-        .app = o->app,
+        .notices = env->alerting->notices,
+        .reader = answers_reader(env->answers, env->n_workers),
+        .app = {.arg = env, .collect = env->collect, .is_unready = env->not_ready},
     };
     listeners_init(&h->listeners, h->loop,
                    &(struct listeners_hooks){.accepted = peer_accepted, .refused = peer_refused, .arg = h});
     list_init(&h->exchanges);
     list_init(&h->later);
-    httpd_configure(h, &o->limits, o->registry, o->tokens);
     int rc = peers_init(h);
     if (rc == 0)
-        rc = http_waiters_init(&h->waiters, o->seed, o->time->now_ms);
+        rc = http_waiters_init(&h->waiters, random_u64(), env->time->now_ms);
     if (rc == 0)
         rc = map_init(&h->asked);
     if (rc == 0)
-        rc = http_ids_new(parts->registry, o->seed, &h->server.ids);
-    if (rc == 0 && (h->server.cache = http_cache_new(o->seed)) == NULL)
+        rc = http_ids_new(parts->registry, random_u64(), &h->server.ids);
+    if (rc == 0 && (h->server.cache = http_cache_new(random_u64())) == NULL)
         rc = ERR_NOMEM;
     if (rc == 0)
         rc = start_daemon(h, DAEMON_PLAIN, NULL);
-    if (rc == 0 && o->tls != NULL)
-        rc = start_daemon(h, DAEMON_TLS, o->tls);
-    h->wants_certificate = o->tls != NULL && o->tls->client_ca != NULL;
+    if (rc == 0 && tls != NULL)
+        rc = start_daemon(h, DAEMON_TLS, tls);
+    h->wants_certificate = tls != NULL && tls->client_ca != NULL;
     if (rc != 0) {
         httpd_free(h);
         return err_set(e, rc, "http: %s", rc == ERR_BADARG ? "certificate and key cannot be used" : err_meaning(rc));
     }
-    h->last_id = core_add_reply_handler(o->core, on_reply, h); /* request IDs count up from the tag */
+    h->last_id = core_add_reply_handler(env->core, on_reply, h); /* request IDs count up from the tag */
     *out = h;
     return 0;
 }
@@ -242,13 +244,13 @@ void httpd_free(struct httpd *h)
     free(h);
 }
 
-void httpd_configure(struct httpd *h, const struct httpd_limits *limits, const struct registry_options *registry,
-                     const struct http_tokens *tokens)
+void httpd_configure(struct httpd *h, const struct config *c, const struct http_tokens *tokens)
 {
-    h->limits = *limits;
-    h->server.options = registry;
+    h->config = http_config(c);
+    h->server.names[0] = (struct http_names){c->dns.domains, c->dns.n_domains};
+    h->server.names[1] = (struct http_names){h->config->names, h->config->n_names};
+    h->server.options = &c->registry.options;
     h->server.tokens = tokens;
-    memcpy(h->server.names, limits->names, sizeof(h->server.names));
     for (struct list *at = h->exchanges.next; at != &h->exchanges; at = at->next)
         exchange_renew(CONTAINER_OF(at, struct exchange, link));
 }

@@ -19,45 +19,25 @@
 #include "core/core.h"
 #include "http/http.h"
 #include "protocol/command.h"
+#include "sys/module.h"
 
 struct httpd;
 
-struct httpd_limits {
-    uint32_t clients, clients_per_address; /* connections; one more gets 429 */
-    size_t body_max;                       /* bytes; a larger one gets 413 */
-    uint32_t idle_ms;                      /* until a whole request must have come, from the end of the one before */
-    struct http_names names[2];            /* http_server.names */
-};
-
 struct httpd_tls { /* PEM; copied by the TLS library */
-    const char *certificate, *key;
-    const char *client_ca; /* NULL: clients need no certificate */
+    char *certificate, *key;
+    char *client_ca; /* NULL: clients need no certificate */
 };
 
-struct httpd_options { /* all pointers are borrowed for the server's life, but those of `tls` */
-    struct ev_loop *loop;
-    struct core *core;
-    const struct loop_time *time; /* of the turn, kept current by the owner */
-    const char *version, *node, *node_address;
-    const struct notices *notices;
-    struct answer_reader *reader; /* http_server.reader */
-    struct http_app app;
-    const struct httpd_tls *tls; /* NULL: no listener of httpd_listen may have is_tls */
-    uint64_t seed;
-    struct httpd_limits limits;
-    const struct registry_options *registry;
-    const struct http_tokens *tokens; /* NULL: none are asked for */
-};
-
-/* ERR_NOMEM, ERR_BADARG (a certificate that cannot be used). */
-int httpd_new(const struct httpd_options *o, struct httpd **out, struct err *e) MUST_CHECK;
+/* Borrows `env` and `address`, the IP address that is reported for this node. `tls` is NULL without HTTPS listeners.
+ * Call httpd_configure before httpd_listen. Returns 0, ERR_NOMEM, or ERR_BADARG for an unusable certificate. */
+int httpd_new(struct module_env *env, const char *address, const struct httpd_tls *tls, struct httpd **out,
+              struct err *e) MUST_CHECK;
 /* Closes all connections. Before core_free. NULL is allowed. */
 void httpd_free(struct httpd *h);
 /* Accepts on a listening, non-blocking socket, which stays the caller's, to close after httpd_free. ERR_NOMEM. */
 int httpd_listen(struct httpd *h, int fd, bool is_tls) MUST_CHECK;
 /* On reload. Open connections stay; new bounds and tokens count from the next request on. */
-void httpd_configure(struct httpd *h, const struct httpd_limits *limits, const struct registry_options *registry,
-                     const struct http_tokens *tokens);
+void httpd_configure(struct httpd *h, const struct config *c, const struct http_tokens *tokens);
 
 /* While it is paused nobody is accepted, and no request begins; what has come waits. */
 void httpd_pause(struct httpd *h, bool is_paused);

@@ -247,13 +247,13 @@ static void read_head(struct exchange *x, const char *method)
     struct said n = {.length = 0};
     (void)MHD_get_connection_values(x->connection, MHD_HEADER_KIND, count_said, &n);
     x->is_ambiguous = n.length > 1 || n.host > 1;
-    x->is_too_large = length != NULL && strtoull(length, NULL, 10) > x->httpd->limits.body_max;
+    x->is_too_large = length != NULL && strtoull(length, NULL, 10) > x->httpd->config->body_max;
 }
 
 static void take_body(struct exchange *x, const char *data, size_t len)
 {
     struct httpd *h = x->httpd;
-    x->is_too_large |= x->body.len + len > h->limits.body_max;
+    x->is_too_large |= x->body.len + len > h->config->body_max;
     x->is_one_too_many |= x->body.len + len > BODY_SMALL && h->bodies + len > BODIES_MAX;
     if (x->is_too_large || x->is_one_too_many)
         return;
@@ -289,7 +289,7 @@ static bool is_refused(struct exchange *x)
     if (x->is_ambiguous)
         (void)http_fail(&x->call, 400, "the length or the host is said twice");
     else if (x->is_too_large)
-        (void)http_fail(&x->call, 413, "the body has more than %zu bytes", x->httpd->limits.body_max);
+        (void)http_fail(&x->call, 413, "the body has more than %u bytes", x->httpd->config->body_max);
     else if (x->is_one_too_many)
         (void)http_fail(&x->call, 503, "too many large bodies at the same time");
     return x->is_ambiguous || x->is_too_large || x->is_one_too_many;

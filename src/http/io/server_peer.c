@@ -107,11 +107,11 @@ void peer_refused(void *httpd, int fd, int daemon)
 static bool is_full(struct httpd *h, const struct sockaddr_storage *from)
 {
     uint8_t address[16];
-    if (h->counts.open >= h->limits.clients)
+    if (h->counts.open >= h->config->clients)
         return true;
     const struct httpd_source *s =
         address_of(from, address) ? source_find(h, address, hash_bytes(address, 16, h->key)) : NULL;
-    return s != NULL && s->n >= h->limits.clients_per_address;
+    return s != NULL && s->n >= h->config->clients_per_address;
 }
 
 void peer_accepted(void *httpd, int fd, const struct sockaddr_storage *from, socklen_t len, int daemon)
@@ -134,7 +134,7 @@ void peer_accepted(void *httpd, int fd, const struct sockaddr_storage *from, soc
 void peer_await(struct http_connection *p)
 {
     struct httpd *h = p->httpd;
-    wheel_arm(&h->deadlines, &p->deadline, h->server.time->now_ms + (p->is_hung_up ? HUNG_UP_MS : h->limits.idle_ms));
+    wheel_arm(&h->deadlines, &p->deadline, h->server.time->now_ms + (p->is_hung_up ? HUNG_UP_MS : h->config->idle_ms));
 }
 
 static void start(struct httpd *h, struct MHD_Connection *connection, void **peer)
@@ -181,7 +181,7 @@ void peer_notify(void *httpd, struct MHD_Connection *connection, void **peer, en
 
 void peers_expire(struct httpd *h)
 {
-    uint64_t until_ms = h->server.time->now_ms + (h->is_finishing ? h->limits.idle_ms + HUNG_UP_MS : 0); /* all */
+    uint64_t until_ms = h->server.time->now_ms + (h->is_finishing ? h->config->idle_ms + HUNG_UP_MS : 0); /* all */
     struct wheel_entry *e;
     while ((e = wheel_pop(&h->deadlines, until_ms)) != NULL) {
         struct http_connection *p = CONTAINER_OF(e, struct http_connection, deadline);

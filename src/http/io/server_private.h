@@ -14,6 +14,7 @@
 #include "base/map.h"
 #include "base/wheel.h"
 #include "http/io/server.h"
+#include "http/options.h"
 #include "http/waiters.h"
 #include "net/accept.h"
 
@@ -71,7 +72,7 @@ struct httpd {
     struct ev_loop *loop;
     struct core *core;
     struct http_server server;
-    struct httpd_limits limits;
+    const struct config_http *config;
     struct httpd_counts counts;
     struct httpd_daemon daemons[N_DAEMONS];
     struct listeners listeners; /* their kind is a daemon's place */

@@ -1,7 +1,5 @@
-/* The happy path: each change of the core makes notices, and at the end of the turn those who should know are told. A
- * server that is alone leads itself; in a cluster the leader tells.
- *
- * What cannot be kept, because a store fails, is told once more after a restart. */
+/* A standalone server sends its own notifications; in a cluster the leader sends them. If the store fails to save the
+ * delivery state, a notification may be repeated after a restart. */
 #include "config.h" /* _GNU_SOURCE */
 
 #include "notify/io/module.h"
@@ -13,25 +11,28 @@
 
 #include "base/clock.h"
 #include "base/log.h"
-#include "daemon/server.h"
 #include "sys/random.h"
+#include "sys/secret.h"
 
-#define HISTORY 1000 /* notices */
+#define HISTORY              1000 /* alert events */
+#define SELF_CHECK_MS        100  /* minimum interval */
+#define CERTIFICATE_CHECK_MS (12 * 3600 * 1000)
+#define EXPIRY_WARNING_US    (UINT64_C(14) * 24 * 3600 * 1000000) /* automatic renewal happens earlier than this */
 
 _Static_assert(NOTIFY_VALUE_MAX <= KEPT_VALUE_MAX, "a store takes what is to be kept");
 
-/* ── hooks ── */
+/* ── callbacks ── */
 
 static void on_send(void *arg, const struct config_notify *to, const struct notify_message *m)
 {
-    notifiers_send(((struct server *)arg)->notifiers, to->name, m);
+    notifiers_send(((struct alerting *)arg)->notifiers, to->name, m);
 }
 
 static void on_keep(void *arg, const char *key, const void *value, size_t len)
 {
-    struct server *s = arg;
-    if (s->store_vtable->keep(s->store, key, value, len) == 0) /* else somebody is told twice */
-        turn_wake(s->turn);                                    /* a store writes what it has when it is polled */
+    struct alerting *n = arg;
+    if (n->env->store_vtable->keep(n->env->store, key, value, len) == 0) /* a failure may repeat a notification */
+        turn_wake(n->env->turn); /* a store writes what it has when it is polled */
 }
 
 static unsigned on_minute(void *arg, uint64_t wall_us)
@@ -42,12 +43,12 @@ static unsigned on_minute(void *arg, uint64_t wall_us)
     return (unsigned)(local.tm_hour * 60 + local.tm_min);
 }
 
-static void on_sent(void *server, const struct notifier_result *r)
+static void on_sent(void *arg, const struct notifier_result *r)
 {
-    struct server *s = server;
+    struct alerting *n = arg;
     char id[NOTIFY_ID_LEN + 1];
     const struct notify_outcome o = {.code = r->code, .why = r->why, .retry_after_s = r->retry_after_s};
-    bool is_news = notify_sent(s->notifying.notify, r->notifier, r->message, &o, turn_time(s->turn));
+    bool is_news = notify_sent(n->notify, r->notifier, r->message, &o, n->env->time);
     if (r->code == 0) {
         log_event(r->remedy[0] != '\0' ? LOG_LEVEL_WARN : LOG_LEVEL_INFO, "notified", "notifier", r->notifier,
                   "message", notify_message_id(&(struct notify_message){.id = r->message}, id), "to", r->why, "ms",
@@ -56,44 +57,10 @@ static void on_sent(void *server, const struct notifier_result *r)
         log_event(LOG_LEVEL_WARN, "notify_failed", "notifier", r->notifier, "why", r->why, "now",
                   "it is tried again until it is told", NULL);
     }
-    turn_wake(s->turn);
+    turn_wake(n->env->turn);
 }
 
-static void on_test(void *arg, const char *name, uint64_t request)
-{
-    struct server *s = arg;
-    notifiers_test(s->notifiers, name, s->control, request);
-}
-
-/* ── life ── */
-
-int notifying_new(struct server *s)
-{
-    struct notifying *n = &s->notifying;
-    const struct notify_hooks hooks = {.arg = s, .send = on_send, .keep = on_keep, .minute = on_minute};
-    const char *sender = s->node != NULL ? node_name(s->node) : s->id;
-    const struct notifiers_parts parts = {.loop = s->loop, .sender = sender, .sent = on_sent, .arg = s};
-    s->notifier_hooks = (struct command_notifiers){.arg = s, .test = on_test};
-    if (notifiers_new(&parts, &s->notifiers) != 0 ||
-        notices_new(HISTORY, random_u64(), s->registry, &n->notices) != 0 ||
-        notify_new(&hooks, n->notices, sender, &n->notify) != 0)
-        return ERR_NOMEM;
-    history_init(&n->history, n->notices, &(struct history_hooks){.arg = s, .keep = on_keep});
-    return 0;
-}
-
-void notifying_free(struct server *s)
-{
-    notify_free(s->notifying.notify);
-    notices_free(s->notifying.notices);
-}
-
-void notifying_configure(struct server *s, const struct config *c)
-{
-    notify_configure(s->notifying.notify, notify_config(c), notify_config_count(c), turn_time(s->turn));
-}
-
-/* ── what was kept ── */
+/* ── saved state ── */
 
 static int gather(void *arg, const char *key, const void *value, size_t len)
 {
@@ -105,7 +72,7 @@ static int by_key(const void *a, const void *b)
     return strcmp((*(const struct kept_value *const *)a)->key, (*(const struct kept_value *const *)b)->key);
 }
 
-static void give_back(struct notifying *n, const struct kept *all, bool is_leader)
+static void apply_state(struct alerting *n, const struct kept *all, bool is_leader)
 {
     size_t count = 0;
     const struct kept_value **sorted = calloc(all->by_key.len + 1, sizeof(*sorted));
@@ -120,86 +87,199 @@ static void give_back(struct notifying *n, const struct kept *all, bool is_leade
     free(sorted);
 }
 
-static void take_back(struct server *s, bool is_leader)
+static void restore_state(struct alerting *n, bool is_leader)
 {
     struct kept all;
     struct err e = {.code = 0};
     int rc = kept_init(&all);
     if (rc == 0)
-        rc = s->store_vtable->kept(s->store, gather, &all, &e);
+        rc = n->env->store_vtable->kept(n->env->store, gather, &all, &e);
     if (rc != 0) {
         log_event(LOG_LEVEL_WARN, "notices_lost", "why", e.text[0] != '\0' ? e.text : err_meaning(rc), "now",
                   "what was told before may be told again", NULL);
     }
-    give_back(&s->notifying, &all, is_leader);
+    apply_state(n, &all, is_leader);
     kept_fini(&all);
 }
 
-int notifying_kept(void *server, const char *key, const void *value, size_t len)
+static void set_leader(struct alerting *n, bool is_leader)
 {
-    struct server *s = server;
-    if (s->notifying.notify != NULL && kept_is_by_all(key))
-        notify_kept(s->notifying.notify, key, value, len);
-    return 0;
-}
-
-static void lead(struct server *s, bool is_leader)
-{
-    struct notifying *n = &s->notifying;
     if (n->has_begun && is_leader == n->is_leader)
         return;
     if (is_leader || !n->has_begun)
-        take_back(s, is_leader);
+        restore_state(n, is_leader);
     n->has_begun = true;
     n->is_leader = is_leader;
-    notify_lead(s->notifying.notify, is_leader, turn_time(s->turn));
+    notify_lead(n->notify, is_leader, n->env->time);
 }
 
-void notifying_begin(struct server *s)
+/* ── self-checks ── */
+
+void alerting_report(struct alerting *n, const struct condition *c)
 {
-    if (s->node == NULL) /* else that comes with the first copy */
-        lead(s, true);
+    notices_condition(n->notices, c, n->env->time->wall_us);
 }
 
-void notifying_flush(struct server *s)
+void alerting_check_certificate(struct alerting *n, const char *subject, uint64_t expiry_us)
 {
-    if (s->notifying.is_leader) {
-        notify_flush(s->notifying.notify, turn_time(s->turn));
-        history_flush(&s->notifying.history);
+    char why[64], date[CLOCK_TEXT_MAX];
+    if (expiry_us == 0)
+        return;
+    snprintf(why, sizeof(why), "it ends at %s", clock_format(expiry_us, CLOCK_ISO, date));
+    bool is_near = n->env->time->wall_us + EXPIRY_WARNING_US > expiry_us;
+    const struct condition c = {.subject = subject, .severity = SEVERITY_WARNING, .why = is_near ? why : NULL};
+    alerting_report(n, &c);
+}
+
+/* The cluster module checks a shared store. */
+static void check_local_store(struct alerting *n)
+{
+    struct store_status now = {.writes = 0};
+    if (n->env->store_vtable->is_shared || n->env->store_vtable->status == NULL)
+        return;
+    n->env->store_vtable->status(n->env->store, &now);
+    const char *why = now.failing[0] != '\0' ? now.failing : NULL;
+    alerting_report(n, &(struct condition){.subject = "store", .severity = SEVERITY_CRITICAL, .why = why});
+}
+
+/* Every state change wakes the event loop, so an idle server needs no periodic check. */
+static void run_self_checks(struct alerting *n)
+{
+    uint64_t now_ms = n->env->time->mono_ms;
+    n->is_check_pending = now_ms < n->check_ms;
+    if (n->is_check_pending)
+        return;
+    n->check_ms = now_ms + SELF_CHECK_MS;
+    check_local_store(n);
+    n->env->emit(n->env, MODULE_SELF_CHECK);
+    if (now_ms >= n->certificate_check_ms) {
+        n->certificate_check_ms = now_ms + CERTIFICATE_CHECK_MS;
+        n->env->emit(n->env, MODULE_CERTIFICATE_CHECK);
     }
 }
 
-/* ── turns ── */
+/* ── module ── */
 
-static bool is_ready(const struct server *s)
+/* A secret that is read from a file takes the place of the inline option. */
+static int load(struct config *c, void **files, struct err *e)
 {
-    return !successor_has_registry(s) && (s->node == NULL || node_is_ready(s->node));
+    struct config_notify *to = config_values(c, &notify_section)->items;
+    for (size_t i = 0; i < notify_config_count(c); i++) {
+        struct err why;
+        int rc = password_load(to[i].password_file, &to[i].password, &why);
+        if (rc == 0)
+            rc = password_load(to[i].secret_file, &to[i].secret, &why);
+        if (rc != 0)
+            return err_set(e, rc, "[notify %.63s] %s", to[i].name, why.text);
+    }
+    return 0;
 }
 
-void notifying_turn(struct server *s)
+static int start(void *self, struct module_env *env, const void *files, struct err *e)
 {
-    struct notifying *n = &s->notifying;
-    const struct loop_time *t = turn_time(s->turn);
-    if (!is_ready(s))
-        return;
-    if (s->node != NULL)
-        lead(s, cluster_is_leader(node_cluster(s->node)));
-    troubles_turn(s);
-    notify_turn(n->notify, t);
-    n->history_ms = n->is_leader ? history_turn(&n->history, t) : UINT64_MAX;
+    struct alerting *n = env->alerting = self;
+    const struct notify_hooks hooks = {.arg = n, .send = on_send, .keep = on_keep, .minute = on_minute};
+    const struct notifiers_parts parts = {.loop = env->loop, .sender = env->node_name, .sent = on_sent, .arg = n};
+    n->env = env;
+    if (notifiers_new(&parts, &n->notifiers) != 0 ||
+        notices_new(HISTORY, random_u64(), env->registry, &n->notices) != 0 ||
+        notify_new(&hooks, n->notices, env->node_name, &n->notify) != 0)
+        return ERR_NOMEM;
+    history_init(&n->history, n->notices, &(struct history_hooks){.arg = n, .keep = on_keep});
+    return 0;
+}
+
+static int configure(void *self, const struct config *c, struct err *e)
+{
+    struct alerting *n = self;
+    int rc = notifiers_configure(n->notifiers, c, e);
+    if (rc == 0)
+        notify_configure(n->notify, notify_config(c), notify_config_count(c), n->env->time);
+    return rc;
+}
+
+static bool is_active(const struct alerting *n)
+{
+    return n->env->upgrade != UPGRADE_HANDED_OVER && !n->env->is_joining;
+}
+
+static void process_alerts(struct alerting *n)
+{
+    set_leader(n, n->env->is_leader);
+    run_self_checks(n);
+    notify_turn(n->notify, n->env->time);
+    n->history_ms = n->is_leader ? history_turn(&n->history, n->env->time) : UINT64_MAX;
     if (notices_after(n->notices, n->seen) != NULL) {
         n->seen = notices_after(n->notices, notices_before(n->notices, 1))->number;
-        control_changed(s->control);
+        n->env->emit(n->env, MODULE_HISTORY_CHANGED);
     }
 }
 
-uint64_t notifying_next_ms(const struct server *s)
+static void save_state(struct alerting *n)
 {
-    const struct notifying *n = &s->notifying;
-    if (!is_ready(s))
-        return UINT64_MAX;
-    uint64_t next_ms = notify_next_ms(n->notify);
-    uint64_t troubles_ms = troubles_next_ms(s);
-    next_ms = n->history_ms < next_ms ? n->history_ms : next_ms;
-    return troubles_ms < next_ms ? troubles_ms : next_ms;
+    if (n->is_leader) {
+        notify_flush(n->notify, n->env->time);
+        history_flush(&n->history);
+    }
 }
+
+static void on_event(void *self, enum module_event event)
+{
+    struct alerting *n = self;
+    if (event == MODULE_AFTER_CORE && is_active(n))
+        process_alerts(n);
+    else if (event == MODULE_RESTORED && is_active(n))
+        set_leader(n, n->env->is_leader);
+    else if (event == MODULE_SAVE)
+        save_state(n);
+}
+
+static void on_change(void *self, const struct effect *change)
+{
+    struct alerting *n = self;
+    notices_change(n->notices, change, n->env->time->wall_us);
+}
+
+static uint64_t next_ms(const void *self)
+{
+    const struct alerting *n = self;
+    if (!is_active(n))
+        return UINT64_MAX;
+    uint64_t check_ms = n->is_check_pending ? n->check_ms : n->certificate_check_ms;
+    return clock_earlier(clock_earlier(notify_next_ms(n->notify), n->history_ms), check_ms);
+}
+
+static void collect(const void *self, const struct module_env *env, struct metric_sink *sink)
+{
+    const struct alerting *n = self;
+    notify_collect(n->notify, n->is_leader, sink);
+}
+
+static void stop(void *self)
+{
+    struct alerting *n = self;
+    notifiers_free(n->notifiers);
+    if (!n->env->store_vtable->is_shared) /* a node saves its state before it leaves the cluster */
+        save_state(n);
+}
+
+static void fini(void *self)
+{
+    struct alerting *n = self;
+    notify_free(n->notify);
+    notices_free(n->notices);
+}
+
+const struct module notify_module = {
+    .size = sizeof(struct alerting),
+    .stage = MODULE_STAGE_CORE,
+    .load = load,
+    .start = start,
+    .configure = configure,
+    .on_event = on_event,
+    .on_change = on_change,
+    .next_ms = next_ms,
+    .collect = collect,
+    .stop = stop,
+    .fini = fini,
+};

@@ -1,44 +1,38 @@
-/* The server tells somebody what fails: what it knows goes into notify/alert_event.h, notify/notify.h decides who is
- * told when, notify/io/notifiers.h brings it there, and the store keeps what must outlive the process.
+/* Turns registry changes and server self-checks into alerts, and delivers them.
  *
- *     changes of the core ───────────┐
- *     store, etcd, nodes, ───► notices ──► notify ──► notifiers
- *     certificates                      ◄──► store_vtable.keep
- *
- * Control thread only. */
+ *     registry changes ──┬──► alert_event.h ──► notify.h ──► io/notifiers.h
+ *     self-checks ───────┘                         ▲
+ *                                                  └──► store (state that outlives the process)
+ */
 #ifndef NOTIFY_IO_MODULE_H
 #define NOTIFY_IO_MODULE_H
 
-#include "daemon/self_check.h"
 #include "notify/history.h"
-#include "notify/io/notifier.h"
+#include "notify/io/notifiers.h"
 #include "notify/notify.h"
+#include "sys/module.h"
 
-struct server;
+extern const struct module notify_module;
 
-struct notifying {
+struct alerting {
     struct notices *notices;
     struct notify *notify;
+    struct notifiers *notifiers;
+
+    /* Private. Times are monotonic. */
+    struct module_env *env;
     struct history history;
-    struct troubles troubles;
     bool has_begun, is_leader;
-    uint64_t history_ms; /* when there is more to keep */
-    uint64_t seen;       /* number of the newest notice that who follows them was woken for */
+    bool is_check_pending;         /* An iteration has passed since the last self-check. */
+    uint64_t check_ms;             /* earliest time of the next self-check */
+    uint64_t certificate_check_ms; /* time of the next certificate check */
+    uint64_t history_ms;           /* time at which the history must be saved again */
+    uint64_t seen;                 /* number of the newest alert event that was announced to watchers */
 };
 
-/* After registry and store, before any change. ERR_NOMEM. */
-int notifying_new(struct server *s) MUST_CHECK;
-void notifying_free(struct server *s);
-/* Once all is registered that was there before: takes back what a process before this one has kept. */
-void notifying_begin(struct server *s);
-/* Before the store is closed, or given to another process. */
-void notifying_flush(struct server *s);
-/* The sections that hold from now on, which notify/io/notifiers.h has. */
-void notifying_configure(struct server *s, const struct config *c);
-/* A hook of the cluster: another node has kept a value. */
-int notifying_kept(void *server, const char *key, const void *value, size_t len);
-/* At the end of each turn, after the core's; and when there is work without an event (mono_ms). */
-void notifying_turn(struct server *s);
-uint64_t notifying_next_ms(const struct server *s);
+/* Raises an alert about the server itself, or resolves it if c->why is NULL. Repeated calls have no further effect. */
+void alerting_report(struct alerting *n, const struct condition *c);
+/* Raises an alert if `expiry_us` (wall clock) is less than 14 days away, and resolves it otherwise. Ignores 0. */
+void alerting_check_certificate(struct alerting *n, const char *subject, uint64_t expiry_us);
 
 #endif

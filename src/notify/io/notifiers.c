@@ -10,7 +10,7 @@
 #include <string.h>
 
 #include "base/io/clock.h"
-#include "daemon/server.h"
+#include "net/tls.h"
 #include "sys/random.h"
 
 struct notifiers {
@@ -33,55 +33,17 @@ void notifiers_send(struct notifiers *n, const char *name, const struct notify_m
     notifier_send(*find(n, name), m, n->parts.sent, n->parts.arg);
 }
 
-/* ── samples ── */
-
-struct test {
-    struct control *control;
-    uint64_t request;
-};
-
-static void write_test(struct resp_writer *w, const void *arg)
-{
-    command_write_test(w, arg);
-}
-
-static void on_tested(void *arg, const struct notifier_result *r)
-{
-    struct test *t = arg;
-    const struct command_test result = {.name = r->notifier,
-                                        .is_delivered = r->code == 0,
-                                        .took_ms = r->took_ms,
-                                        .why = r->why,
-                                        .remedy = r->remedy,
-                                        .exchange = r->exchange};
-    control_answer(t->control, t->request, write_test, &result);
-    free(t);
-}
-
-static void write_error(struct resp_writer *w, const void *arg)
-{
-    const struct err *e = arg;
-    resp_error(w, err_word(e->code), e->text);
-}
-
-void notifiers_test(struct notifiers *n, const char *name, struct control *control, uint64_t request)
+int notifiers_test(struct notifiers *n, const char *name, notifier_done_fn *done, void *arg, struct err *e)
 {
     struct notifier **to = find(n, name);
     const struct notify_message m = {
         .id = random_u64(), .notifier = name, .sender = n->parts.sender, .wall_us = clock_wall_us(), .is_test = true};
-    struct err e;
-    struct test *t = malloc(sizeof(*t));
-    int rc = to == NULL                 ? err_set(&e, ERR_BADARG, "there is no section [notify %.63s]", name)
-             : notifier_is_testing(*to) ? err_set(&e, ERR_LIMIT, "a sample for %s is on its way already", name)
-             : t == NULL                ? err_set(&e, ERR_NOMEM, "%s", err_meaning(ERR_NOMEM))
-                                        : 0;
-    if (rc != 0) {
-        control_answer(control, request, write_error, &e);
-        free(t);
-        return;
-    }
-    *t = (struct test){.control = control, .request = request};
-    notifier_send(*to, &m, on_tested, t);
+    if (to == NULL)
+        return err_set(e, ERR_BADARG, "there is no section [notify %.63s]", name);
+    if (notifier_is_testing(*to))
+        return err_set(e, ERR_LIMIT, "a sample for %s is on its way already", name);
+    notifier_send(*to, &m, done, arg);
+    return 0;
 }
 
 /* ── life ── */

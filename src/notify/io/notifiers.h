@@ -4,7 +4,6 @@
 #define NOTIFY_IO_NOTIFIERS_H
 
 #include "notify/io/notifier.h"
-#include "protocol/io/server.h"
 
 struct notifiers;
 
@@ -25,7 +24,8 @@ void notifiers_free(struct notifiers *n);
 int notifiers_configure(struct notifiers *n, const struct config *c, struct err *e) MUST_CHECK;
 /* One at a time for each. */
 void notifiers_send(struct notifiers *n, const char *name, const struct notify_message *m);
-/* Sends a sample and answers `request` of the protocol. */
-void notifiers_test(struct notifiers *n, const char *name, struct control *control, uint64_t request);
+/* Sends a test message, and calls `done` once with the result. Returns ERR_BADARG for an unknown name, or ERR_LIMIT if
+ * a test is already pending; `done` is not called then. */
+int notifiers_test(struct notifiers *n, const char *name, notifier_done_fn *done, void *arg, struct err *e) MUST_CHECK;
 
 #endif

@@ -30,6 +30,7 @@
 #include "base/log.h"
 #include "base/must.h"
 #include "net/sockopt.h"
+#include "notify/io/module.h"
 #include "protocol/io/server_private.h"
 
 #define SEATS_MIN       16
@@ -261,30 +262,30 @@ void control_flush(struct control *c)
 
 /* ── life ── */
 
-int control_new(const struct control_options *o, struct control **out)
+int control_new(struct module_env *env, const struct command_notifiers *notifiers, struct control **out)
 {
-    const struct core_parts *parts = core_parts(o->core);
+    const struct core_parts *parts = core_parts(env->core);
     struct control *c = calloc(1, sizeof(*c));
 
     if (c == NULL)
         return ERR_NOMEM;
-    c->loop = o->loop;
-    c->core = o->core;
-    c->request_tag = core_add_reply_handler(o->core, on_reply, c);
+    c->loop = env->loop;
+    c->core = env->core;
+    c->request_tag = core_add_reply_handler(env->core, on_reply, c);
     c->server = (struct command_server){
         .registry = parts->registry,
         .residents = parts->residents,
         .publisher = parts->publisher,
         .changes = parts->changes,
-        .time = o->time,
-        .version = o->version,
-        .collect = o->collect,
-        .collect_arg = o->collect_arg,
-        .cluster = o->cluster,
-        .notifiers = o->notifiers,
-        .notices = o->notices,
-        .notify = o->notify,
-        .is_starting = o->cluster != NULL,
+        .time = env->time,
+        .version = PACKAGE_VERSION,
+        .collect = env->collect,
+        .collect_arg = env,
+        .cluster = env->cluster,
+        .notifiers = notifiers,
+        .notices = env->alerting->notices,
+        .notify = env->alerting->notify,
+        .is_starting = env->cluster != NULL,
     };
     c->free_seat = NO_SEAT;
     list_init(&c->touched);
@@ -298,7 +299,6 @@ int control_new(const struct control_options *o, struct control **out)
     ev_timer_init(&c->linger, on_linger, 0., 0.);
     resp_request_init(&c->request);
     buf_init(&c->aside, 0);
-    control_configure(c, &o->limits, o->registry, o->password);
     *out = c;
     return 0;
 }

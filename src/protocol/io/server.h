@@ -19,6 +19,7 @@
 #include "base/metrics.h"
 #include "core/core.h"
 #include "protocol/command.h"
+#include "sys/module.h"
 
 struct control;
 
@@ -28,23 +29,8 @@ struct control_limits {
     size_t output_max; /* bytes waiting for a reader; a larger reply is -LIMIT */
 };
 
-struct control_options { /* all pointers are borrowed for the control's life */
-    struct ev_loop *loop;
-    struct core *core;
-    const struct loop_time *time; /* of the turn, kept current by the owner */
-    const struct registry_options *registry;
-    const char *version;
-    const char *password;        /* NULL: none */
-    metrics_collect_fn *collect; /* emits all metrics of the server, for INFO */
-    void *collect_arg;
-    const struct command_cluster *cluster; /* NULL: this server is alone; else it begins as one that is starting */
-    const struct command_notifiers *notifiers;
-    const struct notices *notices;
-    struct notify *notify;
-    struct control_limits limits;
-};
-
-int control_new(const struct control_options *o, struct control **out) MUST_CHECK; /* ERR_NOMEM */
+/* Borrows `env` and `notifiers`. Call control_configure before control_listen. Returns 0 or ERR_NOMEM. */
+int control_new(struct module_env *env, const struct command_notifiers *notifiers, struct control **out) MUST_CHECK;
 /* Closes all connections; the core is not told, it ends as well. Before core_free. NULL is allowed. */
 void control_free(struct control *c);
 /* Accepts on a listening, non-blocking socket. `fd` stays the caller's, to close after control_free. ERR_NOMEM. */

@@ -7,12 +7,21 @@
 
 #include "base/log.h"
 #include "base/nearest.h"
-#include "daemon/server.h"
+#include "publish/publish.h"
 
-/* ── names ── */
+#define REGIONS_UNKNOWN_MAX 32
+
+struct region_log {
+    struct module_env *env;
+    const struct config *config;
+    char names[REGIONS_UNKNOWN_MAX][REGION_NAME_MAX + 1]; /* unknown regions that are already logged */
+    size_t n;
+};
+
+/* ── unknown regions ── */
 
 /* Remembers the name; false: it was there, or there are too many. */
-static bool note(struct unknown_regions *u, const char *name)
+static bool note(struct region_log *u, const char *name)
 {
     for (size_t i = 0; i < u->n; i++)
         if (strcmp(u->names[i], name) == 0)
@@ -23,9 +32,9 @@ static bool note(struct unknown_regions *u, const char *name)
     return true;
 }
 
-static void look_at_name(struct server *s, const char *service, const char *id, const char *name, const char *so)
+static void check_name(struct region_log *s, const char *service, const char *id, const char *name, const char *so)
 {
-    const struct config *c = s->inputs->config;
+    const struct config *c = s->config;
     struct nearest near;
     nearest_init(&near, name);
     for (size_t i = 0; i < c->n_regions; i++) {
@@ -33,54 +42,54 @@ static void look_at_name(struct server *s, const char *service, const char *id, 
             return;
         nearest_offer(&near, c->regions[i].name);
     }
-    if (note(&s->unknown_regions, name)) {
+    if (note(s, name)) {
         const char *meant = nearest_best(&near);
         log_event(LOG_LEVEL_WARN, "region_unknown", "region", name, "service", service, "id", id, "why", so,
                   meant != NULL ? "did_you_mean" : NULL, meant, NULL);
     }
 }
 
-static void look_at(struct server *s, const char *service, const struct description *d)
+static void check_instance(struct region_log *s, const char *service, const struct description *d)
 {
     const struct description_extra *r = description_extra(d);
     const char *region = attribute_text(d, ATTRIBUTE_REGION);
     if (region != NULL) {
-        look_at_name(s, service, d->id, region,
-                     "it has no section [region NAME]: clients of all regions get the instance");
+        check_name(s, service, d->id, region,
+                   "it has no section [region NAME]: clients of all regions get the instance");
     }
-    for (size_t i = 0; i < r->n_addresses; i++) {
-        look_at_name(s, service, d->id, r->addresses[i].region,
-                     "it has no section [region NAME]: nobody gets its ADDR");
-    }
+    for (size_t i = 0; i < r->n_addresses; i++)
+        check_name(s, service, d->id, r->addresses[i].region, "it has no section [region NAME]: nobody gets its ADDR");
 }
 
-void regions_change(struct server *s, const struct effect *change)
+static void on_change(void *self, const struct effect *change)
 {
+    struct region_log *s = self;
     const struct description *d = change->u.change.new_desc;
-    if (s->inputs->config->n_regions > 0 && d != NULL && change->u.change.kind != CHANGE_STATE)
-        look_at(s, change->u.change.service->name, d);
+    if (s->config->n_regions > 0 && d != NULL && change->u.change.kind != CHANGE_STATE)
+        check_instance(s, change->u.change.service->name, d);
 }
 
-void regions_look(struct server *s)
+static void check_all(struct region_log *s)
 {
-    s->unknown_regions.n = 0;
-    if (s->inputs->config->n_regions == 0)
+    s->n = 0;
+    if (s->config->n_regions == 0)
         return;
-    for (struct service *of = registry_each(s->registry, NULL); of != NULL; of = registry_each(s->registry, of))
+    for (struct service *of = registry_each(s->env->registry, NULL); of != NULL;
+         of = registry_each(s->env->registry, of))
         for (struct list *at = of->ordered.next; at != &of->ordered; at = at->next)
-            look_at(s, of->name, CONTAINER_OF(at, struct instance, link)->desc);
+            check_instance(s, of->name, CONTAINER_OF(at, struct instance, link)->desc);
 }
 
-/* ── who spills over ── */
+/* ── spillover ── */
 
 /* "eu-west 47%, us-east 53%": whose instances the region's clients get, their own first. */
-static void write_shares(const struct server *s, size_t region, const struct publish_shares *now, struct buf *out)
+static void write_shares(const struct region_log *s, size_t region, const struct publish_shares *now, struct buf *out)
 {
     for (size_t i = 0; i < now->n; i++) {
         size_t k = (region + i) % now->n;
         unsigned percent = spill_percent(now->shares[region * now->n + k]);
         if (percent > 0)
-            buf_printf(out, "%s%s %u%%", out->len > 0 ? ", " : "", publish_region_name(s->publisher, k), percent);
+            buf_printf(out, "%s%s %u%%", out->len > 0 ? ", " : "", publish_region_name(s->env->publisher, k), percent);
     }
 }
 
@@ -92,16 +101,54 @@ static const char *why(const struct publish_shares *now, size_t region, bool beg
                                                         : "below region_threshold";
 }
 
-void regions_spilled(void *server, const struct service *service, size_t region, const struct publish_shares *now)
+static void on_spillover(void *self, const struct service *service, size_t region, const struct publish_shares *now)
 {
-    struct server *s = server;
+    struct region_log *s = self;
     struct buf shares;
     buf_init(&shares, 0);
     write_shares(s, region, now, &shares);
     bool begins = publish_is_spilling(service, region);
     log_event(LOG_LEVEL_WARN, begins ? "spill_began" : "spill_ended", "service", service->name, "region",
-              publish_region_name(s->publisher, region), "served", LOG_NUM(now->served[region]), "registered",
+              publish_region_name(s->env->publisher, region), "served", LOG_NUM(now->served[region]), "registered",
               LOG_NUM(now->present[region]), "expected", LOG_NUM(now->expected[region]), "answered_by",
               buf_cstr(&shares), "why", why(now, region, begins), NULL);
     buf_fini(&shares);
 }
+
+/* ── module ── */
+
+static int start(void *self, struct module_env *env, const void *files, struct err *e)
+{
+    struct region_log *s = self;
+    s->env = env;
+    s->config = env->config;
+    check_all(s);
+    publish_on_spill(env->publisher, on_spillover, s);
+    return 0;
+}
+
+/* By name, in the same order. */
+static bool has_same_regions(const struct config *a, const struct config *b)
+{
+    bool is_same = a->n_regions == b->n_regions;
+    for (size_t i = 0; is_same && i < a->n_regions; i++)
+        is_same = strcmp(a->regions[i].name, b->regions[i].name) == 0;
+    return is_same;
+}
+
+static void reloaded(void *self, const void *files)
+{
+    struct region_log *s = self;
+    bool is_same = has_same_regions(s->config, s->env->config);
+    s->config = s->env->config;
+    if (!is_same)
+        check_all(s);
+}
+
+const struct module regions_module = {
+    .size = sizeof(struct region_log),
+    .stage = MODULE_STAGE_RESTORED,
+    .start = start,
+    .reloaded = reloaded,
+    .on_change = on_change,
+};

@@ -15,10 +15,10 @@ static const struct metric rows[] = {
 };
 const struct metric_table servicefile_metrics = METRIC_TABLE(INFO_SERVICES, rows);
 
-void services_collect(const struct services *services, const char *dir, struct metric_sink *sink)
+void services_collect(const struct placed *placed, const char *dir, struct metric_sink *sink)
 {
     struct servicefile_values v = {.dir = dir};
-    if (services != NULL)
-        services_counts(services, &v.counts);
+    if (placed != NULL)
+        placed_counts(placed, &v.counts);
     metrics_emit(sink, &servicefile_metrics, &v);
 }

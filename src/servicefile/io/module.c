@@ -13,11 +13,12 @@
 
 #include "base/hash.h"
 #include "base/log.h"
+#include "core/core.h"
 #include "servicefile/io/watch.h"
+#include "store/options.h"
 
 struct services {
-    struct services_parts parts;
-    const struct config *config; /* NULL: nothing is loaded yet */
+    const struct module_env *env; /* for -t, only config, time and registry are set */
     struct services_watch *watch;
     struct placed *placed;
     struct effects effects;
@@ -74,8 +75,8 @@ static int parse(struct services *v, const char *name, const char *text, size_t 
 {
     const struct service_file_options o = {
         .label = name,
-        .limits = &v->config->registry.options.limits,
-        .address = v->config->registry.services_address,
+        .limits = &v->env->config->registry.options.limits,
+        .address = v->env->config->registry.services_address,
         .address_option = "[registry] services_address",
     };
     return service_file_parse(text, len, &o, out, warnings, e);
@@ -155,7 +156,7 @@ static void on_gone(void *arg, const char *name)
 /* No folder is as good as an empty one, but worth a word, and a loud one when it was there before. */
 static void tell_folder(struct services *v, bool is_there, bool is_forced)
 {
-    const char *path = v->config->registry.services_dir;
+    const char *path = v->env->config->registry.services_dir;
     if (path != NULL && !is_there && (v->has_folder || is_forced)) {
         log_event(v->has_folder ? LOG_LEVEL_WARN : LOG_LEVEL_INFO, "services_dir", "path", path, "why",
                   "there is no such folder, so it has no files", NULL);
@@ -166,7 +167,7 @@ static void tell_folder(struct services *v, bool is_there, bool is_forced)
 static int read_folder(struct reading *r)
 {
     struct services *v = r->v;
-    const char *path = v->config->registry.services_dir;
+    const char *path = v->env->config->registry.services_dir;
     struct err e;
     int rc = path != NULL ? services_dir_read(path, on_file, r, &e) : ERR_NOTFOUND;
     if (rc == 0 || rc == ERR_NOTFOUND) {
@@ -182,14 +183,14 @@ static int read_folder(struct reading *r)
 static int on_place(void *arg, const struct service_file_item *item, const char *file, struct err *e)
 {
     struct services *v = arg;
-    const char *key = registry_origin(v->parts.registry, item->service, item->desc->id, ORIGIN_ETCD);
+    const char *key = registry_origin(v->env->registry, item->service, item->desc->id, ORIGIN_ETCD);
     if (key != NULL) {
         return err_set(e, ERR_BADARG, "instance \"%s\" of service \"%s\" is defined by %.128s, too", item->desc->id,
                        item->service, key);
     }
-    int rc = registry_place(v->parts.registry, item->service, item->desc, file, v->parts.time->now_ms, &v->effects, e);
-    if (v->parts.core != NULL)
-        core_effects(v->parts.core, &v->effects, v->parts.time);
+    int rc = registry_place(v->env->registry, item->service, item->desc, file, v->env->time->now_ms, &v->effects, e);
+    if (v->env->core != NULL)
+        core_effects(v->env->core, &v->effects, v->env->time);
     effects_clear(&v->effects);
     return rc;
 }
@@ -197,10 +198,10 @@ static int on_place(void *arg, const struct service_file_item *item, const char 
 static int on_take(void *arg, const char *service, const char *id)
 {
     struct services *v = arg;
-    int rc = registry_unplace(v->parts.registry, service, id, v->parts.time->now_ms, &v->effects);
-    if (v->parts.core != NULL) {
-        core_effects(v->parts.core, &v->effects, v->parts.time);
-        core_forget(v->parts.core, service, id);
+    int rc = registry_unplace(v->env->registry, service, id, v->env->time->now_ms, &v->effects);
+    if (v->env->core != NULL) {
+        core_effects(v->env->core, &v->effects, v->env->time);
+        core_forget(v->env->core, service, id);
     }
     effects_clear(&v->effects);
     return rc;
@@ -224,9 +225,9 @@ static int read_and_apply(struct services *v, bool is_forced)
     return rc;
 }
 
-static void load(struct services *v, bool is_forced)
+static void rescan(struct services *v, bool is_forced)
 {
-    services_watch_set(v->watch, v->config->registry.services_dir);
+    services_watch_set(v->watch, v->env->config->registry.services_dir);
     if (read_and_apply(v, is_forced) == ERR_NOMEM) {
         log_event(LOG_LEVEL_ERROR, "service_file", "why", "out of memory", "now", "it is tried again soon", NULL);
         services_watch_again(v->watch);
@@ -235,74 +236,96 @@ static void load(struct services *v, bool is_forced)
 
 static void on_changed(void *arg)
 {
-    load(arg, false);
+    rescan(arg, false);
 }
 
-int services_new(const struct services_parts *parts, struct services **out)
+/* ── module ── */
+
+static bool is_enabled(const struct config *c)
 {
-    struct services *v = calloc(1, sizeof(*v));
-    if (v == NULL)
-        return ERR_NOMEM;
-    const struct services_watch_hooks hooks = {.arg = v, .changed = on_changed};
-    v->parts = *parts;
+    return !config_is_cluster(c);
+}
+
+static int reject_file(void *arg, const char *name, const char *text, size_t len, const struct err *why)
+{
+    return err_set(arg, ERR_BADARG,
+                   "%s is a service file: it belongs to one machine, and all nodes share this registry. Register what "
+                   "it says once, for all of them, by `rollcall import FILE`, and take it out of the folder",
+                   name);
+}
+
+/* A cluster node does not read service files, so it rejects them instead of ignoring them. */
+static int load(struct config *c, void **files, struct err *e)
+{
+    if (is_enabled(c) || c->registry.services_dir == NULL)
+        return 0;
+    int rc = services_dir_read(c->registry.services_dir, reject_file, e, e);
+    return rc == ERR_NOTFOUND ? 0 : rc;
+}
+
+static int start(void *self, struct module_env *env, const void *files, struct err *e)
+{
+    struct services *v = self;
+    v->env = env;
     effects_init(&v->effects);
     int rc = placed_new(&v->placed);
-    if (rc == 0 && parts->loop != NULL)
-        rc = services_watch_new(parts->loop, &hooks, &v->watch);
-    if (rc != 0) {
-        services_free(v);
-        return rc;
-    }
-    *out = v;
-    return 0;
+    if (rc == 0)
+        rc = services_watch_new(env->loop, &(struct services_watch_hooks){.arg = v, .changed = on_changed}, &v->watch);
+    if (rc == 0)
+        rescan(v, true);
+    return rc;
 }
 
-void services_free(struct services *v)
+static void reloaded(void *self, const void *files)
 {
-    if (v == NULL)
-        return;
+    rescan(self, true);
+}
+
+static void collect(const void *self, const struct module_env *env, struct metric_sink *sink)
+{
+    if (env->cluster == NULL)
+        services_collect(((const struct services *)self)->placed, env->config->registry.services_dir, sink);
+}
+
+static void stop(void *self)
+{
+    struct services *v = self;
     services_watch_free(v->watch);
     placed_free(v->placed);
     effects_fini(&v->effects);
-    free(v);
 }
 
-void services_load(struct services *v, const struct config *c)
-{
-    v->config = c;
-    load(v, true);
-}
-
-void services_counts(const struct services *v, struct placed_counts *out)
-{
-    placed_counts(v->placed, out);
-}
+const struct module servicefile_module = {
+    .size = sizeof(struct services),
+    .stage = MODULE_STAGE_RESTORED,
+    .is_enabled = is_enabled,
+    .load = load,
+    .start = start,
+    .reloaded = reloaded,
+    .collect = collect,
+    .stop = stop,
+};
 
 /* ── -t ── */
 
-int services_check(const struct inputs *in, void (*tell)(const char *text))
+int services_check(const struct config *c, const struct names *names, void (*report)(const char *text))
 {
-    const struct loop_time time = {.now_ms = 0};
-    const struct config *c = in->config;
-    struct services_parts parts = {.time = &time};
-    struct services *v = NULL;
-    int rc = registry_new(&c->registry.options, &c->dns.policy, 0, 0, 0, &parts.registry);
+    struct module_env env = {.config = c, .time = &(struct loop_time){.now_ms = 0}};
+    struct services v = {.env = &env, .tell = report};
+    effects_init(&v.effects);
+    int rc = registry_new(&c->registry.options, &c->dns.policy, 0, 0, 0, &env.registry);
     if (rc == 0)
-        rc = services_new(&parts, &v);
+        rc = placed_new(&v.placed);
+    if (rc == 0)
+        rc = registry_reserve(env.registry, (const char *const *)names->reserved, names->n_reserved, 0, &v.effects);
     if (rc == 0) {
-        rc = registry_reserve(parts.registry, (const char *const *)in->names.reserved, in->names.n_reserved, 0,
-                              &v->effects);
-    }
-    if (rc == 0) {
-        log_set_level(LOG_LEVEL_WARN); /* which files there are is no news here */
-        v->tell = tell;
-        v->config = c;
-        rc = read_and_apply(v, true);
-        rc = rc == 0 && v->n_wrong > 0 ? ERR_BADARG : rc;
+        log_set_level(LOG_LEVEL_WARN); /* do not list the valid files */
+        rc = read_and_apply(&v, true);
+        rc = rc == 0 && v.n_wrong > 0 ? ERR_BADARG : rc;
     }
     if (rc == ERR_NOMEM)
-        tell("out of memory");
-    services_free(v);
-    registry_free(parts.registry);
+        report("out of memory");
+    stop(&v);
+    registry_free(env.registry);
     return rc;
 }

@@ -12,6 +12,7 @@
 #include "daemon/schema.h"
 #include "etcd/options.h"
 #include "http/options.h"
+#include "store/options.h"
 #include "tests/lib/c/source_file.h"
 
 #define BUILT_WITH "not available, because rollcalld was built with "
@@ -79,7 +80,8 @@ static void the_sample_and_the_defaults_enable_no_missing_part(void **state)
         struct config *c;
         assert_int_equal(config_parse(buf_cstr(&text), text.len, "sample", &src, &c, NULL), 0);
         assert_int_equal(http_config(c)->n_listen + http_config(c)->n_tls_listen, 0);
-        assert_false(config_uses_etcd(c));
+        assert_false(config_is_cluster(c));
+        assert_int_equal(etcd_config(c)->n_import + etcd_config(c)->n_export, 0);
         config_free(c);
     }
     buf_fini(&text);

@@ -1,0 +1,101 @@
+#include "config.h" /* _GNU_SOURCE */
+
+#include "etcdsync/io/module.h"
+
+#include "etcd/io/client.h"
+#include "etcd/io/open.h"
+#include "notify/io/module.h"
+#include "sys/secret.h"
+
+struct etcdsync {
+    struct module_env *env;
+    const struct config_etcd *config;
+    struct etcd *etcd;
+    struct imports *imports; /* NULL if not configured */
+    struct exports *exports; /* NULL if not configured */
+    uint64_t certificate_expiry_us;
+};
+
+static bool is_enabled(const struct config *c)
+{
+    return etcd_config(c)->n_import + etcd_config(c)->n_export > 0;
+}
+
+static int load(struct config *c, void **files, struct err *e)
+{
+    return is_enabled(c) ? etcd_load_credentials(etcd_config(c), files, e) : 0;
+}
+
+static int start(void *self, struct module_env *env, const void *password, struct err *e)
+{
+    struct etcdsync *s = self;
+    s->env = env;
+    s->config = etcd_config(env->config);
+    int rc = etcd_open(env->loop, s->config, password, &s->etcd, e);
+    if (rc == 0)
+        rc = imports_new(env, s->etcd, &s->imports);
+    return rc == 0 ? exports_new(env, s->etcd, &s->exports) : rc;
+}
+
+static void on_event(void *self, enum module_event event)
+{
+    struct etcdsync *s = self;
+    if (event == MODULE_BEFORE_CORE) {
+        imports_turn(s->imports);
+    } else if (event == MODULE_FLUSH) {
+        exports_turn(s->exports);
+    } else if (event == MODULE_CERTIFICATE_CHECK && s->env->cluster == NULL) {
+        etcd_read_certificate_expiry(s->config, &s->certificate_expiry_us);
+        alerting_check_certificate(s->env->alerting, "certificate of [etcd]", s->certificate_expiry_us);
+    }
+}
+
+static void on_change(void *self, const struct effect *change)
+{
+    struct etcdsync *s = self;
+    imports_change(s->imports, change);
+    exports_change(s->exports, change);
+}
+
+static uint64_t next_ms(const void *self)
+{
+    const struct etcdsync *s = self;
+    return clock_earlier(imports_next_ms(s->imports), exports_next_ms(s->exports));
+}
+
+static void status(const void *self, struct module_status *out)
+{
+    if (!imports_is_ready(((const struct etcdsync *)self)->imports)) {
+        out->not_ready = "what others have in etcd is not known yet";
+        out->is_syncing = true;
+    }
+}
+
+static void collect(const void *self, const struct module_env *env, struct metric_sink *sink)
+{
+    const struct etcdsync *s = self;
+    etcdsync_collect(s->imports, s->exports, sink);
+}
+
+static void stop(void *self)
+{
+    struct etcdsync *s = self;
+    imports_free(s->imports);
+    exports_free(s->exports);
+    etcd_client_free(s->etcd);
+}
+
+const struct module etcdsync_module = {
+    .size = sizeof(struct etcdsync),
+    .stage = MODULE_STAGE_RESTORED,
+    .is_enabled = is_enabled,
+    .load = load,
+    .unload = secret_free,
+    .start = start,
+    .on_event = on_event,
+    .on_change = on_change,
+    .next_ms = next_ms,
+    .status = status,
+    .collect = collect,
+    .stop = stop,
+};

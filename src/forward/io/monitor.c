@@ -1,0 +1,135 @@
+/* Combines the workers' observations of the upstreams for the metrics and the log. The best observation counts, except
+ * that a forwarding loop counts if any worker has detected it. */
+#include "config.h" /* _GNU_SOURCE */
+
+#include <string.h>
+
+#include "base/counter.h"
+#include "base/log.h"
+#include "dns/proto.h"
+#include "forward/io/module.h"
+#include "forward/options.h"
+
+#define POLL_S     1.0
+#define POLLS      3 /* that find all upstreams failing before it is told */
+#define ERRORS_MIN 5 /* some names are errors for everybody */
+#define SILENT_MIN 2 /* one query may be lost */
+
+static struct forward_health health(const struct forwarding *f, size_t server)
+{
+    struct forward_health best = {.rtt_us = 0};
+    bool is_loop = false;
+    for (unsigned i = 0; i < f->n_workers; i++) {
+        struct forward_health h = forward_health(f->workers[i], server);
+        bool is_known = h.rtt_us != 0 || h.silent != 0, is_first = best.rtt_us == 0 && best.silent == 0;
+        uint64_t troubles = (uint64_t)h.silent + h.errors, least = (uint64_t)best.silent + best.errors;
+        if (is_known && (is_first || troubles < least || (troubles == least && h.rtt_us < best.rtt_us)))
+            best = h;
+        is_loop |= h.is_loop;
+    }
+    best.is_loop = is_loop;
+    return best;
+}
+
+static const char *state_of(const struct forward_health *h)
+{
+    if (h->is_loop)
+        return "asks this server in turn";
+    if (h->silent > 0)
+        return "does not answer";
+    if (h->errors > 0)
+        return h->rcode == DNS_REFUSED ? "refuses" : "fails";
+    return h->rtt_us > 0 ? "answers" : "was not asked yet";
+}
+
+static char *text_of(const struct forward_server *server, char out[LISTEN_TEXT_MAX])
+{
+    struct config_listen at = {.is_v6 = server->is_v6, .port = server->port};
+    memcpy(at.address, server->address, sizeof(at.address));
+    return listen_text(&at, out);
+}
+
+void forwarding_collect(const void *self, const struct module_env *env, struct metric_sink *sink)
+{
+    const struct forwarding *f = self;
+    struct forward_values v = {.n_upstreams = f->options.table.n_servers, .is_failing = f->is_failing};
+    char addresses[FORWARD_SERVERS_MAX][LISTEN_TEXT_MAX];
+    for (unsigned i = 0; i < f->n_workers; i++)
+        counters_accumulate(&v.sum, forward_counters(f->workers[i]), sizeof(v.sum));
+    for (size_t i = 0; i < v.n_upstreams; i++) {
+        struct forward_health h = health(f, i);
+        v.upstreams[i] = (struct upstream_values){text_of(&f->options.table.servers[i], addresses[i]), state_of(&h), h};
+    }
+    const struct config_forward *c = forward_config(env->config);
+    struct buf files;
+    buf_init(&files, 0);
+    for (size_t i = 0; i < c->n_upstreams; i++)
+        if (c->upstreams[i].file[0] != '\0')
+            buf_printf(&files, "%s%s", files.len > 0 ? "," : "", c->upstreams[i].file);
+    v.files = buf_cstr(&files);
+    metrics_emit(sink, &forward_metrics, &v);
+    buf_fini(&files);
+}
+
+/* ── the log ── */
+
+static void log_failing(const struct forwarding *f, uint32_t servers)
+{
+    struct buf why;
+    buf_init(&why, 0);
+    for (uint32_t rest = servers; rest != 0; rest &= rest - 1) {
+        char text[LISTEN_TEXT_MAX];
+        size_t i = (size_t)__builtin_ctz(rest);
+        struct forward_health h = health(f, i);
+        buf_printf(&why, "%s%s %s", why.len > 0 ? ", " : "", text_of(&f->options.table.servers[i], text), state_of(&h));
+    }
+    log_event(LOG_LEVEL_WARN, "upstreams_failing", "why", buf_cstr(&why), "now",
+              "names outside the domains are not answered", NULL);
+    buf_fini(&why);
+}
+
+/* As all workers have found it together: 1: it is well; -1: it is not; 0: nobody knows. */
+static int judge(const struct forwarding *f, size_t server)
+{
+    uint64_t errors = 0, silent = 0;
+    bool is_healthy = false;
+    for (unsigned i = 0; i < f->n_workers; i++) {
+        struct forward_health h = forward_health(f->workers[i], server);
+        if (h.is_loop)
+            return -1;
+        is_healthy |= h.rtt_us > 0 && h.silent == 0 && h.errors == 0;
+        errors += h.errors;
+        silent += h.silent;
+    }
+    return is_healthy ? 1 : errors >= ERRORS_MIN || silent >= SILENT_MIN ? -1 : 0;
+}
+
+/* Told once, and again when one of them answers. */
+static void on_poll(struct ev_loop *loop, struct ev_timer *timer, int events)
+{
+    struct forwarding *f = timer->data;
+    const struct forward_route *root = forward_route_find(&f->options.table, (const uint8_t *)"", 1);
+    uint32_t servers = root != NULL ? root->servers : 0;
+    bool is_failing = servers != 0, is_healthy = false;
+    for (uint32_t rest = servers; rest != 0; rest &= rest - 1) {
+        int judgement = judge(f, (size_t)__builtin_ctz(rest));
+        is_failing &= judgement < 0;
+        is_healthy |= judgement > 0;
+    }
+    if (f->is_failing && is_healthy) {
+        log_event(LOG_LEVEL_INFO, "upstreams_recovered", NULL);
+        f->is_failing = false;
+    }
+    f->failed_polls = is_failing ? f->failed_polls + 1 : 0;
+    if (!f->is_failing && f->failed_polls >= POLLS) {
+        f->is_failing = true;
+        log_failing(f, servers);
+    }
+}
+
+void forwarding_start_monitor(struct forwarding *f)
+{
+    ev_timer_init(&f->monitor, on_poll, POLL_S, POLL_S);
+    f->monitor.data = f;
+    ev_timer_start(f->env->loop, &f->monitor);
+}

@@ -1,0 +1,244 @@
+#include "config.h" /* _GNU_SOURCE */
+
+#include "nameserver/module.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/io/clock.h"
+#include "base/log.h"
+#include "base/must.h"
+#include "forward/io/module.h"
+#include "publish/publish.h"
+#include "sys/random.h"
+#include "sys/secret.h"
+
+#define RRL_REVIEW_S            2.0
+#define SECRET_ROTATION_S       86400.0 /* RFC 7873 section 7.1 */
+#define STALL_WARN_MS           1000
+#define COOKIE_SECRETS_FILE_MAX 4096
+
+/* ── worker options ── */
+
+static void fill_options(const struct nameserver *n, struct worker_options *out)
+{
+    const struct config *c = n->env->config;
+    memset(out, 0, sizeof(*out));
+    acl_init(&out->acl);
+    out->acl.is_for_all = c->dns.n_allow == 0;
+    for (size_t i = 0; i < c->dns.n_allow; i++)
+        must(acl_add(&out->acl, &c->dns.allow[i])); /* an ACL holds more networks than an option */
+    memcpy(&out->forward, &n->env->forwarding->options, sizeof(out->forward)); /* with its padding, for memcmp */
+    out->outside = n->env->forwarding->outside;
+    out->rate = c->dns.rate_limit;
+    forwarding_clients(&c->dns.rate_limit_except, &out->unlimited);
+    out->unlimited.is_for_all = out->rate == 0;
+    out->cookie_secrets = n->loaded != NULL ? *n->loaded : n->generated;
+    out->tcp.idle_ms = c->dns.tcp_idle_ms;
+    out->tcp.clients = c->dns.tcp_clients;
+    out->tcp.clients_per_address = c->dns.tcp_clients_per_address;
+}
+
+static void configure_workers(struct nameserver *n)
+{
+    struct worker_options o;
+    fill_options(n, &o);
+    for (unsigned i = 0; i < n->n_workers; i++)
+        worker_configure(n->workers[i], &o);
+}
+
+/* Cookies that were made with the previous secret stay valid. */
+static void rotate_secret(struct cookie_secrets *s)
+{
+    const uint64_t secret[] = {random_u64(), random_u64()};
+    _Static_assert(sizeof(secret) == COOKIE_SECRET_LEN, "all of it is random");
+    memcpy(s->bytes[1], s->bytes[0], COOKIE_SECRET_LEN);
+    memcpy(s->bytes[0], secret, COOKIE_SECRET_LEN);
+    s->n = s->n < COOKIE_SECRETS_MAX ? s->n + 1 : COOKIE_SECRETS_MAX;
+}
+
+static void on_secret_rotation(struct ev_loop *loop, struct ev_timer *timer, int events)
+{
+    struct nameserver *n = timer->data;
+    rotate_secret(&n->generated);
+    configure_workers(n);
+}
+
+/* ── logging ── */
+
+static void log_rate_limit(uint64_t network, bool is_limited)
+{
+    char text[LIMITED_TEXT_MAX];
+    limited_network_text(network, text);
+    if (is_limited) {
+        log_event(LOG_LEVEL_WARN, "rate_limited", "network", text, "why",
+                  "it asks for more than [dns] rate_limit answers a second, or somebody does in its name", NULL);
+    } else {
+        log_event(LOG_LEVEL_INFO, "rate_limit_over", "network", text, NULL);
+    }
+}
+
+static void on_rrl_review(struct ev_loop *loop, struct ev_timer *timer, int events)
+{
+    limited_review(&((struct nameserver *)timer->data)->limited, clock_mono_ms(), log_rate_limit);
+}
+
+/* A stalled worker delays the RCU grace period, and with it new snapshots and the replies to writes. */
+static void log_stall(struct nameserver *n)
+{
+    uint64_t since_ms = publish_behind_since_ms(n->env->publisher), now_ms = n->env->time->mono_ms;
+    if (since_ms != 0 && n->stalled_since_ms == 0 && now_ms - since_ms >= STALL_WARN_MS) {
+        n->stalled_since_ms = since_ms;
+        log_event(LOG_LEVEL_WARN, "answers_behind", "retired_bytes", LOG_NUM(answers_retired(n->env->answers)), "why",
+                  "a worker thread stands still and may hold old answers; changes and replies to writes wait for it",
+                  NULL);
+    } else if (since_ms == 0 && n->stalled_since_ms != 0) {
+        log_event(LOG_LEVEL_INFO, "answers_current", "behind_ms", LOG_NUM(now_ms - n->stalled_since_ms), NULL);
+        n->stalled_since_ms = 0;
+    }
+}
+
+/* ── module ── */
+
+static int check_processors(const struct config *c, struct err *e)
+{
+    for (size_t i = 0; i < c->server.n_cpus; i++) {
+        if (!worker_may_use(c->server.cpus[i])) {
+            return err_set(e, ERR_BADARG,
+                           "server.cpu_affinity: there is no processor %u, or this process may not use it",
+                           c->server.cpus[i]);
+        }
+    }
+    return 0;
+}
+
+static int load_cookie_secrets(const char *path, struct cookie_secrets *out, struct err *e)
+{
+    char *text;
+    size_t len;
+    struct err why;
+    int rc = secret_load(path, "cookie_secret_file", COOKIE_SECRETS_FILE_MAX, true, &text, &len, e);
+    if (rc == 0) {
+        rc = cookie_secrets_parse(text, out, &why);
+        secret_free(text);
+        rc = rc != 0 ? err_set(e, rc, "cookie_secret_file %s: %s", path, why.text) : 0;
+    }
+    return rc;
+}
+
+static int load(struct config *c, void **files, struct err *e)
+{
+    int rc = check_processors(c, e);
+    if (rc != 0 || c->dns.cookie_secret_file == NULL)
+        return rc;
+    *files = calloc(1, sizeof(struct cookie_secrets));
+    if (*files == NULL)
+        return err_set(e, ERR_NOMEM, "%s", err_meaning(ERR_NOMEM));
+    return load_cookie_secrets(c->dns.cookie_secret_file, *files, e);
+}
+
+/* An address may have more socket pairs than there are workers, and every pair must be served. */
+static int assign_sockets(struct nameserver *n, unsigned worker)
+{
+    const struct sockets *all = n->env->sockets;
+    int rc = 0;
+    for (size_t k = 0; k < all->n_dns; k++)
+        for (unsigned i = worker; rc == 0 && i < all->n_pairs[k]; i += n->env->n_workers)
+            rc = worker_listen(n->workers[worker], &all->pairs[k][i], listen_is_wildcard(&all->dns[k]));
+    return rc;
+}
+
+static int start_workers(struct nameserver *n, struct err *e)
+{
+    const struct module_env *env = n->env;
+    const struct config *c = env->config;
+    struct worker_parts parts = {.wake = turn_wake, .wake_arg = env->turn, .key = random_u64(), .limited = &n->limited};
+    struct worker_options o;
+    int rc = 0;
+    fill_options(n, &o);
+    for (unsigned i = 0; rc == 0 && i < env->n_workers; i++) {
+        parts.reader = answers_reader(env->answers, i);
+        parts.cpu = c->server.n_cpus > 0 ? c->server.cpus[i % c->server.n_cpus] : WORKER_ANYWHERE;
+        rc = worker_new(&parts, &o, &n->workers[i]);
+        if (rc != 0)
+            break;
+        env->forwarding->workers[i] = worker_forward(n->workers[i]);
+        env->forwarding->n_workers = ++n->n_workers;
+        rc = assign_sockets(n, i);
+        if (rc == 0)
+            rc = worker_start(n->workers[i], e);
+    }
+    return rc;
+}
+
+static int start(void *self, struct module_env *env, const void *files, struct err *e)
+{
+    struct nameserver *n = env->nameserver = self;
+    n->env = env;
+    n->loaded = files;
+    rotate_secret(&n->generated);
+    ev_timer_init(&n->rrl_review, on_rrl_review, RRL_REVIEW_S, RRL_REVIEW_S);
+    ev_timer_init(&n->secret_rotation, on_secret_rotation, SECRET_ROTATION_S, SECRET_ROTATION_S);
+    n->rrl_review.data = n->secret_rotation.data = n;
+    ev_timer_start(env->loop, &n->rrl_review);
+    ev_timer_start(env->loop, &n->secret_rotation);
+    n->workers = calloc(env->n_workers, sizeof(struct worker *));
+    return n->workers != NULL ? start_workers(n, e) : ERR_NOMEM;
+}
+
+static void reloaded(void *self, const void *files)
+{
+    struct nameserver *n = self;
+    n->loaded = files;
+    configure_workers(n);
+}
+
+static void on_event(void *self, enum module_event event)
+{
+    struct nameserver *n = self;
+    if (event == MODULE_AFTER_CORE) {
+        log_stall(n);
+        for (unsigned i = 0; i < n->n_workers; i++)
+            if (answers_take_news(n->env->answers, i))
+                worker_wake(n->workers[i]);
+    } else if (event == MODULE_UPSTREAMS_CHANGED) {
+        configure_workers(n);
+    }
+}
+
+static void status(const void *self, struct module_status *out)
+{
+    const struct nameserver *n = self;
+    if (out->not_ready == NULL && publish_behind_since_ms(n->env->publisher) != 0)
+        out->not_ready = "the answers are behind: a worker stands still";
+}
+
+static void collect(const void *self, const struct module_env *env, struct metric_sink *sink)
+{
+    const struct nameserver *n = self;
+    answers_collect(env->answers, env->n_workers, sink);
+    workers_collect(n->workers, n->n_workers, sink);
+}
+
+static void stop(void *self)
+{
+    struct nameserver *n = self;
+    for (unsigned i = 0; i < n->n_workers; i++)
+        worker_free(n->workers[i]);
+    free(n->workers);
+    ev_timer_stop(n->env->loop, &n->rrl_review);
+    ev_timer_stop(n->env->loop, &n->secret_rotation);
+}
+
+const struct module nameserver_module = {
+    .size = sizeof(struct nameserver),
+    .stage = MODULE_STAGE_DNS,
+    .load = load,
+    .unload = free,
+    .start = start,
+    .reloaded = reloaded,
+    .on_event = on_event,
+    .status = status,
+    .collect = collect,
+    .stop = stop,
+};

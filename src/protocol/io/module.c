@@ -1,0 +1,146 @@
+#include "config.h" /* _GNU_SOURCE */
+
+#include "protocol/io/module.h"
+
+#include <stdlib.h>
+
+#include "net/sockets.h"
+#include "notify/io/module.h"
+#include "protocol/io/server.h"
+#include "sys/secret.h"
+
+struct protocol_state {
+    struct module_env *env;
+    struct control *control; /* NULL after `stop` */
+    struct command_notifiers notifiers;
+};
+
+/* ── NOTIFY TEST ── */
+
+struct pending_test {
+    struct protocol_state *protocol;
+    uint64_t request;
+};
+
+static void write_test(struct resp_writer *w, const void *arg)
+{
+    command_write_test(w, arg);
+}
+
+static void write_error(struct resp_writer *w, const void *arg)
+{
+    const struct err *e = arg;
+    resp_error(w, err_word(e->code), e->text);
+}
+
+static void on_tested(void *arg, const struct notifier_result *r)
+{
+    struct pending_test *t = arg;
+    const struct command_test result = {.name = r->notifier,
+                                        .is_delivered = r->code == 0,
+                                        .took_ms = r->took_ms,
+                                        .why = r->why,
+                                        .remedy = r->remedy,
+                                        .exchange = r->exchange};
+    if (t->protocol->control != NULL) /* a shutdown cancels the test after the connections are closed */
+        control_answer(t->protocol->control, t->request, write_test, &result);
+    free(t);
+}
+
+static void start_test(void *self, const char *name, uint64_t request)
+{
+    struct protocol_state *p = self;
+    struct err e;
+    struct pending_test *t = malloc(sizeof(*t));
+    if (t != NULL) {
+        *t = (struct pending_test){.protocol = p, .request = request};
+        if (notifiers_test(p->env->alerting->notifiers, name, on_tested, t, &e) == 0)
+            return;
+    } else {
+        err_set(&e, ERR_NOMEM, "%s", err_meaning(ERR_NOMEM));
+    }
+    control_answer(p->control, request, write_error, &e);
+    free(t);
+}
+
+/* ── module ── */
+
+static int load(struct config *c, void **files, struct err *e)
+{
+    char *password = NULL;
+    int rc = password_load(c->registry.password_file, &password, e);
+    *files = password;
+    return rc;
+}
+
+static void reloaded(void *self, const void *password)
+{
+    struct protocol_state *p = self;
+    const struct config *c = p->env->config;
+    const struct control_limits limits = {
+        .clients = c->registry.clients, .line_max = c->registry.line_max, .output_max = c->registry.output_max};
+    control_configure(p->control, &limits, &c->registry.options, password);
+}
+
+static int start(void *self, struct module_env *env, const void *files, struct err *e)
+{
+    struct protocol_state *p = self;
+    p->env = env;
+    p->notifiers = (struct command_notifiers){.arg = p, .test = start_test};
+    int rc = control_new(env, &p->notifiers, &p->control);
+    if (rc == 0)
+        reloaded(p, files);
+    for (size_t i = 0; rc == 0 && i < env->sockets->registry.n; i++)
+        rc = control_listen(p->control, env->sockets->registry.fds[i]);
+    return rc;
+}
+
+static void on_event(void *self, enum module_event event)
+{
+    struct protocol_state *p = self;
+    if (event == MODULE_FLUSH)
+        control_flush(p->control);
+    else if (event == MODULE_HISTORY_CHANGED)
+        control_changed(p->control);
+    else if (event == MODULE_SYNCED)
+        control_set_starting(p->control, false);
+    else if (event == MODULE_PAUSE || event == MODULE_RESUME)
+        control_pause(p->control, event == MODULE_PAUSE);
+    else if (event == MODULE_FINISH)
+        control_finish(p->control);
+}
+
+static void status(const void *self, struct module_status *out)
+{
+    const struct protocol_state *p = self;
+    struct control_counts now;
+    if (p->env->upgrade == UPGRADE_HANDED_OVER) {
+        control_counts(p->control, &now);
+        out->has_connections |= now.open > 0;
+    }
+}
+
+static void collect(const void *self, const struct module_env *env, struct metric_sink *sink)
+{
+    control_collect(((const struct protocol_state *)self)->control, sink);
+}
+
+static void stop(void *self)
+{
+    struct protocol_state *p = self;
+    control_free(p->control);
+    p->control = NULL;
+}
+
+const struct module protocol_module = {
+    .size = sizeof(struct protocol_state),
+    .stage = MODULE_STAGE_CORE,
+    .load = load,
+    .unload = secret_free,
+    .start = start,
+    .reloaded = reloaded,
+    .on_event = on_event,
+    .status = status,
+    .collect = collect,
+    .stop = stop,
+};
