@@ -23,10 +23,13 @@ EXTRA_DIST = LICENSE README.md zones/service.local.zone
 CLEANFILES =
 BUILT_SOURCES =
 
-# One directory per feature, in dependency order (tests/layers enforces it).
+# One directory per feature; tests/layers enforces their dependency order. The client needs only the first five.
 include src/base/Makefile.inc
 include src/dns/Makefile.inc
 include src/registry/Makefile.inc
+include src/servicefile/Makefile.inc
+include src/cli/Makefile.inc
+if WITH_SERVER
 include src/config/Makefile.inc
 include src/sys/Makefile.inc
 include src/net/Makefile.inc
@@ -41,22 +44,29 @@ include src/core/Makefile.inc
 include src/nameserver/Makefile.inc
 include src/notify/Makefile.inc
 include src/protocol/Makefile.inc
-include src/cluster/Makefile.inc
-include src/servicefile/Makefile.inc
-include src/etcdsync/Makefile.inc
 include src/http/Makefile.inc
 include src/daemon/Makefile.inc
-include src/cli/Makefile.inc
+endif
+if WITH_ETCD
+include src/cluster/Makefile.inc
+include src/etcdsync/Makefile.inc
+endif
 
 # Link order: a library precedes the libraries that it uses.
-PURE_LIBS = libhttp.a libetcdsync.a libservicefile.a libcluster.a libprotocol.a libnotify.a libcore.a \
-	libhealth.a libforward.a libresolver.a libpublish.a libanswer.a libstore.a libetcd.a libconfig.a libregistry.a \
-	libdns.a libbase.a $(LDNS_LIBS) $(INIH_LIBS) $(JANSSON_LIBS)
-IO_LIBS = libhttp_io.a libetcdsync_io.a libservicefile_io.a libcluster_io.a libprotocol_io.a libnotify_io.a \
-	libnameserver.a libcore_io.a libhealth_io.a libhealth_proto.a libforward_io.a libresolver_io.a libpublish_io.a \
-	libstore_io.a libetcd_io.a libetcd_proto.a libnet.a libsys.a libconfig_io.a libdns_io.a libbase_io.a $(PURE_LIBS) $(CURL_LIBS) $(CARES_LIBS) \
-	$(SQLITE_LIBS) $(NGHTTP2_LIBS) $(OPENSSL_LIBS) $(PROTOBUF_C_LIBS) $(MICROHTTPD_LIBS) $(GNUTLS_LIBS) $(EV_LIBS) \
-	$(SECCOMP_LIBS)
+if WITH_ETCD
+etcd_libs = libetcdsync.a libcluster.a
+etcd_io_libs = libetcdsync_io.a libcluster_io.a libetcd_io.a libetcd_proto.a
+endif
+if WITH_HTTP
+http_io_libs = libhttp_io.a
+endif
+PURE_LIBS = libhttp.a $(etcd_libs) libservicefile.a libprotocol.a libnotify.a libcore.a libhealth.a libforward.a \
+	libresolver.a libpublish.a libanswer.a libstore.a libetcd.a libconfig.a libregistry.a libdns.a libbase.a \
+	$(LDNS_LIBS) $(INIH_LIBS) $(JANSSON_LIBS)
+IO_LIBS = $(http_io_libs) $(etcd_io_libs) libservicefile_io.a libprotocol_io.a libnotify_io.a libnameserver.a \
+	libcore_io.a libhealth_io.a libhealth_proto.a libforward_io.a libresolver_io.a libpublish_io.a libstore_io.a \
+	libnet.a libsys.a libconfig_io.a libdns_io.a libbase_io.a $(PURE_LIBS) $(CURL_LIBS) $(CARES_LIBS) $(SQLITE_LIBS) \
+	$(NGHTTP2_LIBS) $(OPENSSL_LIBS) $(PROTOBUF_C_LIBS) $(MICROHTTPD_LIBS) $(GNUTLS_LIBS) $(EV_LIBS) $(SECCOMP_LIBS)
 
 include tests/lib/Makefile.inc
 if TESTS_ON

@@ -14,6 +14,27 @@ AC_PROG_RANLIB
 AC_PROG_SED
 PKG_PROG_PKG_CONFIG
 
+# ── optional parts ──
+AC_ARG_ENABLE([server], [AS_HELP_STRING([--disable-server], [build only the client, rollcall])], [], [enable_server=yes])
+AC_ARG_WITH([etcd], [AS_HELP_STRING([--without-etcd], [build rollcalld without clustering and etcd import and export])],
+  [], [with_etcd=yes])
+AC_ARG_WITH([http], [AS_HELP_STRING([--without-http],
+  [build rollcalld without the HTTP API, /metrics and the web page (HTTP health checks still work)])],
+  [], [with_http=yes])
+for switch in "--enable-server=$enable_server" "--with-etcd=$with_etcd" "--with-http=$with_http"; do
+  AS_CASE([$switch], [*=yes|*=no], [], [AC_MSG_ERROR([invalid option $switch: the value must be yes or no])])
+done
+AS_IF([test $enable_server = no], [with_etcd=no with_http=no with_seccomp=no])
+AS_IF([test $with_etcd = yes], [has_etcd=1], [has_etcd=0])
+AS_IF([test $with_http = yes], [has_http=1], [has_http=0])
+AC_DEFINE_UNQUOTED([WITH_ETCD], [$has_etcd], [1: the server supports etcd])
+AC_DEFINE_UNQUOTED([WITH_HTTP], [$has_http], [1: the server has the HTTP interface])
+AM_CONDITIONAL([WITH_SERVER], [test $enable_server = yes])
+AM_CONDITIONAL([WITH_ETCD], [test $with_etcd = yes])
+AM_CONDITIONAL([WITH_HTTP], [test $with_http = yes])
+AS_IF([test $with_etcd = yes && test $with_http = yes], [is_full=yes], [is_full=no enable_tests=no])
+AM_CONDITIONAL([FULL_BUILD], [test $is_full = yes])
+
 # ── what is needed, by the name of its Debian package ──
 missing=
 AC_DEFUN([RC_PKG], [PKG_CHECK_MODULES([$1], [$2], [], [missing="$missing $3"])])
@@ -23,20 +44,24 @@ AC_DEFUN([RC_LIB], [
   LIBS=$rc_saved_LIBS
   AC_SUBST([$1_LIBS])
 ])
-RC_LIB([EV], [ev.h], [ev], [ev_run], [libev-dev])
 RC_PKG([LDNS], [ldns], [libldns-dev])
-RC_PKG([INIH], [inih], [libinih-dev])
 RC_PKG([JANSSON], [jansson >= 2.11], [libjansson-dev])
-RC_PKG([CURL], [libcurl], [libcurl4-openssl-dev])
-RC_PKG([CARES], [libcares >= 1.18], [libc-ares-dev])
-RC_PKG([SQLITE], [sqlite3 >= 3.37], [libsqlite3-dev])
-RC_PKG([MICROHTTPD], [libmicrohttpd >= 0.9.75], [libmicrohttpd-dev])
-RC_PKG([GNUTLS], [gnutls >= 3.7], [libgnutls28-dev])
-RC_PKG([NGHTTP2], [libnghttp2 >= 1.43], [libnghttp2-dev])
-RC_PKG([OPENSSL], [openssl >= 3.0], [libssl-dev])
-RC_PKG([PROTOBUF_C], [libprotobuf-c], [libprotobuf-c-dev])
-AC_CHECK_PROG([PROTOC_C], [protoc-c], [protoc-c])
-AS_IF([test -z "$PROTOC_C"], [missing="$missing protobuf-c-compiler"])
+AS_IF([test $enable_server = yes], [
+  RC_LIB([EV], [ev.h], [ev], [ev_run], [libev-dev])
+  RC_PKG([INIH], [inih], [libinih-dev])
+  RC_PKG([CURL], [libcurl], [libcurl4-openssl-dev])
+  RC_PKG([CARES], [libcares >= 1.18], [libc-ares-dev])
+  RC_PKG([SQLITE], [sqlite3 >= 3.37], [libsqlite3-dev])
+  RC_PKG([NGHTTP2], [libnghttp2 >= 1.43], [libnghttp2-dev])
+  RC_PKG([OPENSSL], [openssl >= 3.0], [libssl-dev])
+  RC_PKG([PROTOBUF_C], [libprotobuf-c], [libprotobuf-c-dev])
+  AC_CHECK_PROG([PROTOC_C], [protoc-c], [protoc-c])
+  AS_IF([test -z "$PROTOC_C"], [missing="$missing protobuf-c-compiler"])
+])
+AS_IF([test $with_http = yes], [
+  RC_PKG([MICROHTTPD], [libmicrohttpd >= 0.9.75], [libmicrohttpd-dev])
+  RC_PKG([GNUTLS], [gnutls >= 3.7], [libgnutls28-dev])
+])
 AC_SEARCH_LIBS([pthread_create], [pthread])
 
 AC_ARG_ENABLE([tests], [AS_HELP_STRING([--disable-tests], [do not build the unit tests (they need cmocka)])],
@@ -76,8 +101,6 @@ AC_DEFINE_UNQUOTED([FREES_AT_EXIT], [$frees_at_exit],
 AS_IF([test "x$with_seccomp" = xyes && test -z "$RC_SANITIZE"], [has_seccomp=1], [has_seccomp=0])
 AC_DEFINE_UNQUOTED([HAVE_SECCOMP], [$has_seccomp],
   [1: the server filters its system calls; not with sanitizers, which trace the process and map what they like])
-AC_DEFINE([WITH_ETCD], [1], [1: the server supports etcd])
-AC_DEFINE([WITH_HTTP], [1], [1: the server has the HTTP interface])
 AC_ARG_ENABLE([werror], [AS_HELP_STRING([--enable-werror], [warnings are errors (CI)])])
 
 RC_WARN="-Wall -Wextra -Wshadow -Wstrict-prototypes -Wmissing-prototypes -Wpointer-arith -Wcast-qual -Wwrite-strings -Wundef -Wvla -Wformat=2 -Wno-unused-parameter"

@@ -19,6 +19,7 @@ EXTRA_DIST += \
 	tests/twice \
 	tests/packages
 
+if WITH_SERVER
 # systemd looks below /usr/local/lib, too; packages say systemdunitdir=/lib/systemd/system
 systemdunitdir = $(prefix)/lib/systemd/system
 nodist_systemdunit_DATA = contrib/systemd/rollcalld.service
@@ -34,6 +35,7 @@ install-data-hook:
 	$(INSTALL_DATA) $(srcdir)/contrib/systemd/rollcall.sysusers $(DESTDIR)$(sysusersdir)/rollcall.conf
 uninstall-hook:
 	rm -f $(DESTDIR)$(sysusersdir)/rollcall.conf
+endif
 
 bashcompletiondir = $(datadir)/bash-completion/completions
 dist_bashcompletion_DATA = contrib/completions/rollcall

@@ -1,7 +1,10 @@
-# man
-dist_man_MANS += man/rollcalld.8
-dist_man_MANS += man/rollcalld.conf.5
-dist_man_MANS += man/rollcall-protocol.7
-dist_man_MANS += man/rollcall.1
+dist_man_MANS += man/rollcall.1 man/rollcall-protocol.7 man/rollcall-services.5
+if WITH_SERVER
+dist_man_MANS += man/rollcalld.8 man/rollcalld.conf.5
+endif
+if WITH_HTTP
 dist_man_MANS += man/rollcall-http.7
-dist_man_MANS += man/rollcall-services.5
+endif
+
+# The rule is in src/daemon/Makefile.inc; Automake does not allow a conditional .PHONY there.
+.PHONY: documents

@@ -6,8 +6,12 @@ tree_tests = \
 	tests/layers \
 	tests/layers_can_fail \
 	tests/lint_can_fail
+dist_check_SCRIPTS += $(tree_tests) tests/reduced_build
+if FULL_BUILD
 TESTS += $(tree_tests)
-dist_check_SCRIPTS += $(tree_tests)
+else
+TESTS += tests/reduced_build
+endif
 
 # Style is not part of `make check`, because the findings depend on the versions of the tools. contrib/test checks it.
 EXTRA_DIST += .clang-format .flake8 .shellcheckrc tests/lint
@@ -22,6 +26,9 @@ lint:
 .PHONY: dist-tests
 dist-hook: dist-tests
 dist-tests:
+if !FULL_BUILD
+	@echo "make dist needs a build without --without-etcd, --without-http and --disable-server" >&2; exit 1
+endif
 	(cd $(srcdir) && find tests -name __pycache__ -prune -o -type f ! -name '.*' ! -name '*~' \
 		\( -name '*.py' -o -path 'tests/system/*/*' \) -print) | while read -r file; do \
 		$(MKDIR_P) "$(distdir)/$${file%/*}" && cp -fp "$(srcdir)/$$file" "$(distdir)/$$file" || exit 1; \

@@ -95,4 +95,4 @@ embedded/snippet_files.c: src/base/embed $(snippet_files)
 
 bin_PROGRAMS += rollcall
 rollcall_SOURCES = src/cli/main.c
-rollcall_LDADD = libcli.a libbase_io.a $(PURE_LIBS)
+rollcall_LDADD = libcli.a libservicefile.a libregistry.a libdns.a libbase_io.a libbase.a $(LDNS_LIBS) $(JANSSON_LIBS)

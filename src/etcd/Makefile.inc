@@ -1,9 +1,11 @@
 noinst_LIBRARIES += libetcd.a
-libetcd_a_SOURCES = \
+# Every server knows the options, so that it can reject them with an error that names --without-etcd.
+libetcd_a_SOURCES = src/etcd/options.c src/etcd/options.h
+
+if WITH_ETCD
+libetcd_a_SOURCES += \
 	src/etcd/etcd.c \
-	src/etcd/etcd.h \
-	src/etcd/options.c \
-	src/etcd/options.h
+	src/etcd/etcd.h
 
 noinst_LIBRARIES += libetcd_io.a
 libetcd_io_a_SOURCES = \
@@ -30,3 +32,4 @@ proto/etcd.pb-c.c: src/etcd/io/etcd.proto
 	$(AM_V_GEN)$(MKDIR_P) proto && $(PROTOC_C) --proto_path=$(srcdir)/src/etcd/io --c_out=proto etcd.proto
 proto/etcd.pb-c.h: proto/etcd.pb-c.c
 src/etcd/io/message.$(OBJEXT): proto/etcd.pb-c.h
+endif

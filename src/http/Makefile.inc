@@ -1,5 +1,9 @@
 noinst_LIBRARIES += libhttp.a
-libhttp_a_SOURCES = \
+# Every server knows the options, so that it can reject them with an error that names --without-http.
+libhttp_a_SOURCES = src/http/options.c src/http/options.h
+
+if WITH_HTTP
+libhttp_a_SOURCES += \
 	src/http/api/api.h \
 	src/http/api/discovery.c \
 	src/http/api/events.c \
@@ -32,8 +36,6 @@ libhttp_a_SOURCES = \
 	src/http/list.h \
 	src/http/manual.c \
 	src/http/manual.h \
-	src/http/options.c \
-	src/http/options.h \
 	src/http/origin.c \
 	src/http/origin.h \
 	src/http/page.c \
@@ -76,3 +78,4 @@ EXTRA_DIST += $(page_files)
 
 embedded/page_files.c: src/base/embed $(page_files)
 	$(AM_V_GEN)$(MKDIR_P) embedded && (cd $(srcdir) && sh src/base/embed page_files $(page_files)) >$@.tmp && mv $@.tmp $@
+endif

@@ -12,6 +12,7 @@ libservicefile_a_SOURCES = \
 	src/servicefile/reconcile.c \
 	src/servicefile/reconcile.h
 
+if WITH_SERVER
 noinst_LIBRARIES += libservicefile_io.a
 libservicefile_io_a_SOURCES = \
 	src/servicefile/io/metrics.c \
@@ -19,3 +20,4 @@ libservicefile_io_a_SOURCES = \
 	src/servicefile/io/module.h \
 	src/servicefile/io/watch.c \
 	src/servicefile/io/watch.h
+endif

@@ -2,7 +2,9 @@
 # tests/bench/RESULTS.md; tests/bench/run --help has the options.
 bench_tools = tests/bench/beside_etcd tests/bench/echo tests/bench/generator tests/bench/http_load tests/bench/load \
 	tests/bench/sqlite_rate tests/bench/target
+if FULL_BUILD
 check_PROGRAMS += $(bench_tools)
+endif
 tests_bench_beside_etcd_SOURCES = tests/bench/beside_etcd.c tests/bench/latency.h
 tests_bench_beside_etcd_LDADD = $(IO_LIBS)
 tests_bench_echo_SOURCES = tests/bench/echo.c
@@ -29,7 +31,9 @@ tests_bench_registry_SOURCES = tests/bench/registry.c
 tests_bench_registry_LDADD = $(PURE_LIBS)
 CLEANFILES += tests/bench/hotbench tests/bench/notify tests/bench/publisher tests/bench/registry
 dist_check_SCRIPTS += tests/bench/smoke
+if FULL_BUILD
 TESTS += tests/bench/smoke
+endif
 EXTRA_DIST += \
 	tests/bench/RESULTS.md \
 	tests/bench/instructions \

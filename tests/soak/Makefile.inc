@@ -10,7 +10,9 @@ soak: rollcalld rollcall tests/lib/fakes/libfault_disk.so
 # A disk that fails when a test says so, preloaded into a server. No sanitizer in it: it comes before theirs.
 # The prefix "lib" prevents Python from importing it in place of fault_disk.py in an in-tree build.
 EXTRA_DIST += tests/lib/fakes/fault_disk.c
+if FULL_BUILD
 check_DATA += tests/lib/fakes/libfault_disk.so
+endif
 CLEANFILES += tests/lib/fakes/libfault_disk.so
 tests/lib/fakes/libfault_disk.so: tests/lib/fakes/fault_disk.c
 	$(AM_V_CCLD)$(MKDIR_P) $(@D) && \
