@@ -120,9 +120,9 @@ static const struct field check_rows[] = {
     {"body", FIELD_REFUSED, .hint = NO_REQUEST},
     {"tls_server_name", FIELD_REFUSED, .hint = "not supported; use the certificate's name as the host of the check"},
     {"tcp_use_tls", FIELD_REFUSED, .hint = "TCP checks do not support TLS; use an HTTPS or gRPC check"},
-    {"failures_before_warning", FIELD_REFUSED, .hint = "not supported; use failures_before_critical"},
 
-    {"disable_redirects", .type = FIELD_IGNORED}, /* redirects are never followed */
+    {"disable_redirects", .type = FIELD_IGNORED},       /* redirects are never followed */
+    {"failures_before_warning", .type = FIELD_IGNORED}, /* an instance in the warning state is still served */
     {"h2ping_use_tls", .type = FIELD_IGNORED},
     {"notes", .type = FIELD_IGNORED},
     {"output_max_size", .type = FIELD_IGNORED},

@@ -120,7 +120,7 @@ static const struct {
     {"'Check':[{'TTL':'9s'}]", "!Check: an object"},
     {PROBE("'TCP':':9','TCPUseTLS':true"), "!Check.TCPUseTLS: TCP checks do not support TLS"},
     {PROBE("'HTTP':'https://h/','TLSServerName':'x'"), "!Check.TLSServerName: not supported"},
-    {PROBE("'TCP':':9','FailuresBeforeWarning':1"), "!Check.FailuresBeforeWarning: not supported"},
+    {PROBE("'TCP':':9','FailuresBeforeWarning':1"), "CHECK tcp://:9 interval=5s"},
     {PROBE("'HTTP':'http://h/','Method':'HEAD'"), "!Check.Method: HTTP checks send a plain GET"},
     {PROBE("'HTTP':'https://h/','TLSSkipVerify':'true'"), "!Check.TLSSkipVerify: true or false"},
     {PROBE("'HTTP':'script:backup'"), "!http://... or https://... is expected"},
