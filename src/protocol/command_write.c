@@ -45,8 +45,10 @@ static bool register_parse(struct command_call *call, struct register_words *w)
     const struct attribute_lists lists = {w->tags, w->checks, w->meta, w->ports, w->region_addresses};
 
     for (size_t i = 4, next; i < call->argc; i = next) {
+        int initial = call->argv[i].text[0] & ~0x20; /* in upper case; rejects most rows without a call */
         enum attribute_id o = 0;
-        while (o < N_REGISTER_OPTIONS && !command_is(&call->argv[i], attribute_table[o].keyword))
+        while (o < N_REGISTER_OPTIONS &&
+               (initial != attribute_table[o].keyword[0] || !command_is(&call->argv[i], attribute_table[o].keyword)))
             o++;
         if (o == N_REGISTER_OPTIONS) {
             (void)register_unknown(call, i);

@@ -129,14 +129,12 @@ static bool is_same_attribute(const struct description *a, const struct descript
     return is_same;
 }
 
-bool description_is_same_but_lease(const struct description *a, const struct description *b)
+#define AND_SAME(keyword, ...) &&is_same_attribute(a, b, ATTRIBUTE_##keyword)
+
+/* Every repeated REGISTER runs this. Expanding the table and inlining resolves each row at compile time. */
+__attribute__((flatten)) bool description_is_same_but_lease(const struct description *a, const struct description *b)
 {
-    if (a == b)
-        return true;
-    ATTRIBUTE_FOREACH (id)
-        if (!is_same_attribute(a, b, id))
-            return false;
-    return description_is_same_place(a, b) && strcmp(a->id, b->id) == 0;
+    return a == b || (strcmp(a->id, b->id) == 0 && description_is_same_place(a, b) ATTRIBUTE_TABLE(AND_SAME, AND_SAME));
 }
 
 bool description_is_same(const struct description *a, const struct description *b)
