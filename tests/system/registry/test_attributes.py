@@ -1,11 +1,13 @@
-"""What an instance says of itself, on every way that it can go. An option of REGISTER that is new has to be added here,
-and then shows where it was forgotten."""
+"""Every instance attribute survives every route. These tests fail until a new row of ATTRIBUTE_TABLE has a sample in
+SAYS. The sample of a flag is an empty list."""
 
 import json
 import urllib.request
 
 import pytest
 import redis
+
+from waiting import wait_until
 
 # All options but SESSION, which is of the connection.
 SAYS = {"ID": ["a"], "TTL": ["2h"], "WEIGHT": ["3"], "PRIORITY": ["2"], "TAG": ["blue"], "META": ["k", "v"],
@@ -30,7 +32,7 @@ def test_nothing_is_forgotten(server):
     with pytest.raises(redis.ResponseError, match="should be " + ", ".join(SAYS) + " or SESSION"):
         s.call("REGISTER", "web", "10.0.0.5", 80, "NONSENSE")
     usage = str(s.call("HELP", "REGISTER"))
-    assert all(f"[{name} " in usage for name in SAYS)
+    assert all((f"[{name} " if values else f"[{name}]") in usage for name, values in SAYS.items())
     register(s)
     everything = said(s)
     for name in SAYS:
@@ -50,3 +52,42 @@ def test_nothing_is_forgotten(server):
     changed = said(s)
     assert changed["checks"] == ["ttl 15s", "ttl 20s"] and changed["meta"]["k"] == "v"
     assert {**changed, "checks": ["ttl 15s"], "meta": {"k": "v"}} == everything, "another check, by Consul's API"
+
+
+def test_client_options(server):
+    s, other = server(), server()
+    register(s)
+    options = []
+    for name, values in SAYS.items():
+        option = "named-port" if name == "PORT" else name.lower().replace("_", "-")
+        options.append("=".join([f"--{option}", *values]))
+    other.cli("register", "web", "10.0.0.5", 80, *options)
+    assert said(other) == said(s)
+
+
+def test_http_api(server):
+    s = server()
+    register(s)
+    with urllib.request.urlopen(f"http://{s.http}/v1/services/web", timeout=20) as response:
+        [instance] = json.load(response)["instances"]
+    instance["checks"] = [check["check"] for check in instance["checks"]]
+    expected = {key: value for key, value in said(s).items() if key not in (*OF_THE_MOMENT, "lease", "state_left")}
+    assert {key: instance.get(key) for key in expected} == expected
+
+
+def test_service_file(server):
+    s, imported = server(), server()
+    register(s)
+    text = s.cli("export", "--format", "services").stdout
+    static = server(files={"web.json": text}, options={"registry.services_dir": "{folder}"})
+    imported.cli("import", static.path("web.json"))
+    assert said(imported) == said(s)
+    assert {**said(static), "file": None} == {**said(s), "file": None, "lease": 0, "lease_ms": 0}
+
+
+def test_cluster(cluster):
+    c = cluster(nodes=2)
+    register(c[0])
+    wait_until(lambda: c[1].call("LIST", "web"))
+    ignored = {"owner": None, "checks": None}  # Only the owner lists the checks.
+    assert {**said(c[1]), **ignored} == {**said(c[0]), **ignored}
