@@ -17,33 +17,28 @@ static const struct description_limits limits = {
     .tags = 256, .meta = 1024, .ports = 256, .checks = 64, .meta_bytes = 60 * 1024};
 
 struct record_header {
-    const char *owner, *state, *why, *service, *id, *address, *port, *weight, *priority;
+    const char *owner, *state, *why, *service;
+    struct description_input in;
     uint64_t lease_ms, is_draining, has_passed, held_until_ms;
 };
 
-#define TEXT(name)                                                                                                     \
-    {                                                                                                                  \
-#name, offsetof(struct record_header, name), false                                                             \
-    }
-#define NUMBER(name)                                                                                                   \
-    {                                                                                                                  \
-#name, offsetof(struct record_header, name), true                                                              \
-    }
+#define TEXT(member)   offsetof(struct record_header, member), false
+#define NUMBER(member) offsetof(struct record_header, member), true
 
 static const struct record_field rows[] = {
-    TEXT(owner),
-    TEXT(state),
-    TEXT(why),
-    {"draining", offsetof(struct record_header, is_draining), true},
-    {"passed", offsetof(struct record_header, has_passed), true},
-    TEXT(service),
-    TEXT(id),
-    TEXT(address),
-    TEXT(port),
-    TEXT(weight),
-    TEXT(priority),
-    NUMBER(lease_ms),
-    NUMBER(held_until_ms),
+    {"owner", TEXT(owner)},
+    {"state", TEXT(state)},
+    {"why", TEXT(why)},
+    {"draining", NUMBER(is_draining)},
+    {"passed", NUMBER(has_passed)},
+    {"service", TEXT(service)},
+    {"id", TEXT(in.id)},
+    {"address", TEXT(in.address)},
+    {"port", TEXT(in.port)},
+    {"weight", TEXT(in.weight)},
+    {"priority", TEXT(in.priority)},
+    {"lease_ms", NUMBER(lease_ms)},
+    {"held_until_ms", NUMBER(held_until_ms)},
 };
 #define N_ROWS (sizeof(rows) / sizeof(rows[0]))
 
@@ -83,7 +78,7 @@ static const char *number_unless(uint16_t n, int usual, char out[8])
 
 void record_write(const struct store_op *op, const char *owner, uint64_t wall_ms, struct buf *out)
 {
-    struct record_header h = {.service = op->service, .id = op->id};
+    struct record_header h = {.service = op->service, .in.id = op->id};
     if (op->kind == STORE_DELETE) {
         h.held_until_ms = wall_ms + op->hold_ms;
         fields_format(rows, N_ROWS, &h, out);
@@ -96,10 +91,10 @@ void record_write(const struct store_op *op, const char *owner, uint64_t wall_ms
     h.why = op->checks != NULL ? checks_why(op->checks, why) : NULL;
     h.is_draining = op->is_draining;
     h.has_passed = op->has_passed;
-    h.address = description_address(d, address);
-    h.port = number_unless(d->port, -1, port); /* 0 is said, too: a value without a port is none of ours */
-    h.weight = number_unless(d->weight, 1, weight);
-    h.priority = number_unless(d->priority, 0, priority);
+    h.in.address = description_address(d, address);
+    h.in.port = number_unless(d->port, -1, port); /* 0 is said, too: a value without a port is none of ours */
+    h.in.weight = number_unless(d->weight, 1, weight);
+    h.in.priority = number_unless(d->priority, 0, priority);
     h.lease_ms = d->lease_ms;
     fields_format(rows, N_ROWS, &h, out);
     if (d->n_tags + d->n_meta + d->n_ports + d->n_checks > 0 || d->has_extra) {
@@ -124,29 +119,25 @@ static bool find_state(const char *name, uint8_t *out)
 static int check_names(const struct record_header *h, const char *path, struct err *e)
 {
     char own[RECORD_PATH_MAX];
-    if (h->service == NULL || h->id == NULL)
+    if (h->service == NULL || h->in.id == NULL)
         return err_set(e, ERR_FORMAT, "%s is missing", h->service == NULL ? "service" : "id");
     int rc = service_name_check(h->service, e);
     if (rc == 0)
-        rc = instance_id_check(h->id, e);
+        rc = instance_id_check(h->in.id, e);
     if (rc != 0)
         return rc;
-    (void)record_path(h->service, h->id, own);
+    (void)record_path(h->service, h->in.id, own);
     return strcmp(own, path) == 0 ? 0 : err_set(e, ERR_FORMAT, "it belongs to the key %s", own);
 }
 
 static int read_instance(struct record_reader *r, const struct record_header *h, char *parts, struct record *out,
                          struct err *e)
 {
-    struct description_input in = {.id = h->id,
-                                   .address = h->address,
-                                   .port = h->port,
-                                   .weight = h->weight,
-                                   .priority = h->priority,
-                                   .lease_ms = (uint32_t)h->lease_ms};
+    struct description_input in = h->in;
+    in.lease_ms = (uint32_t)h->lease_ms;
     if (h->owner == NULL || !node_name_is_good(h->owner))
         return err_set(e, ERR_FORMAT, "owner: the name of a node is expected");
-    if (h->address == NULL || h->port == NULL || h->lease_ms > UINT32_MAX)
+    if (h->in.address == NULL || h->in.port == NULL || h->lease_ms > UINT32_MAX)
         return err_set(e, ERR_FORMAT, "address, port or lease_ms is missing or too large");
     if (!find_state(h->state, &out->state))
         return err_set(e, ERR_FORMAT, "state \"%.16s\": there is none of that name", h->state != NULL ? h->state : "");
@@ -180,7 +171,7 @@ int record_read(struct record_reader *r, const char *path, const char *value, si
     if (rc != 0)
         return rc;
     out->service = h.service;
-    out->id = h.id;
+    out->id = h.in.id;
     out->held_until_ms = h.held_until_ms;
     return h.held_until_ms != 0 ? 0 : read_instance(r, &h, parts, out, e);
 }

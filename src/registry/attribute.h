@@ -27,9 +27,9 @@
     MANY(TAG, tags, "TAG t", "tag", "TAG", "a tag; may be repeated", \
         .type = ATTR_LIST, .stored_as = "tag", .is_listed_empty = true) \
     MANY(META, meta, "META k v", "meta", "KEY=VALUE", "metadata; may be repeated", \
-        .type = ATTR_MAP, .stored_as = "meta", .separator = '=', .is_listed_empty = true) \
+        .type = ATTR_MAP, .stored_as = "meta", .separator = "=", .is_listed_empty = true) \
     MANY(PORT, ports, "PORT name number[/udp]", "named-port", "NAME=N[/udp]", "a further port; may be repeated", \
-        .type = ATTR_MAP, .stored_as = "port", .separator = ' ', .is_listed_empty = true) \
+        .type = ATTR_MAP, .stored_as = "port", .separator = " ", .is_listed_empty = true) \
     MANY(CHECK, checks, "CHECK spec", "check", "SPEC", \
         "a health check, as \"http://:8080/healthz interval=10s\"; may be repeated", \
         .type = ATTR_LIST, .stored_as = "check") \
@@ -37,7 +37,7 @@
         .type = ATTR_STRING, .validate = region_name_check, .is_folded = true) \
     MANY(ADDR, region_addresses, "ADDR region address", "addr", "REGION=ADDRESS", \
         "how clients of that region reach it, behind NAT; may be repeated", \
-        .type = ATTR_MAP, .stored_as = "addr", .separator = ' ')
+        .type = ATTR_MAP, .stored_as = "addr", .separator = " ")
 
 /* All options of REGISTER. ID, TTL and SESSION are parsed like attributes, but each interface treats them specially. */
 #define REGISTER_OPTIONS(ONE, MANY) \
@@ -63,12 +63,12 @@ enum attribute_type { ATTR_NUMBER, ATTR_STRING, ATTR_FLAG, ATTR_LIST, ATTR_MAP }
 struct attribute {
     const char *keyword, *name, *usage;
     const char *stored_as;                            /* the first word of its lines in description_text.h */
+    const char *separator;                            /* between the key and the value of a map in description_text.h */
     int (*validate)(const char *text, struct err *e); /* for a string; NULL accepts 1 to `max` printable bytes */
     enum attribute_type type;
     uint32_t min, max, fallback; /* the range and the default of a number */
     uint16_t input;              /* the offset of a single value in struct description_input */
     uint16_t member; /* if not 0, the offset of a uint16_t in struct description, which has its own column in stores */
-    char separator;  /* between the key and the value of a map in description_text.h */
     bool is_repeatable;
     bool is_folded;       /* the string is normalized by label_fold */
     bool is_listed_empty; /* LIST includes it even without items */

@@ -10,6 +10,8 @@
 #include "base/must.h"
 
 #define DEFAULT_TIMEOUT_MS 2000
+#define DIGITS             "0123456789"
+#define HOST_CHARS         DIGITS "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ-._"
 
 enum trait { PROBED = 1 << 0, HTTP = 1 << 1, GRPC = 1 << 2, TLS = 1 << 3 };
 
@@ -77,17 +79,9 @@ bool check_type_has_option(enum check_type type, const char *key)
 
 static bool parse_plain(const char *text, uint64_t *out)
 {
-    uint64_t n = 0;
-    size_t len = strlen(text);
-    if (len == 0 || len > 9)
-        return false;
-    for (size_t i = 0; i < len; i++) {
-        if (text[i] < '0' || text[i] > '9')
-            return false;
-        n = n * 10 + (uint64_t)(text[i] - '0');
-    }
-    *out = n;
-    return true;
+    size_t len = strspn(text, DIGITS);
+    *out = strtoull(text, NULL, 10);
+    return len > 0 && len <= 9 && text[len] == '\0';
 }
 
 static bool parse_value(const struct option_row *row, const char *text, uint64_t *out)
@@ -146,32 +140,17 @@ static int parse_option(char *word, bool seen[N_OPTIONS], char **room, struct ch
 
 /* ── the first word ── */
 
-static bool is_host_char(char c)
-{
-    return (c >= '0' && c <= '9') || (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z') || c == '-' || c == '.' ||
-           c == '_';
-}
-
-static bool is_v6_char(char c)
-{
-    return (c >= '0' && c <= '9') || (c >= 'a' && c <= 'f') || (c >= 'A' && c <= 'F') || c == ':' || c == '.';
-}
-
 /* `at` stands behind "scheme://". Returns what follows the host, NULL if the host is wrong. */
 static const char *parse_host(const char *at, char **room, struct check_spec *s)
 {
-    size_t len = 0;
     if (*at == '[') {
-        at++;
-        while (is_v6_char(at[len]))
-            len++;
+        size_t len = strspn(++at, DIGITS "abcdefABCDEF:.");
         if (len < 2 || len >= CHECK_HOST_MAX || at[len] != ']' || memchr(at, ':', len) == NULL)
             return NULL;
         s->host = keep(room, at, len);
         return at + len + 1;
     }
-    while (is_host_char(at[len]))
-        len++;
+    size_t len = strspn(at, HOST_CHARS);
     if (len >= CHECK_HOST_MAX || (len > 0 && (at[0] == '.' || at[0] == '-')))
         return NULL;
     if (len > 0)
@@ -213,11 +192,8 @@ static int parse_url(const char *word, const char *rest, char **room, struct che
 
 static int parse_script(const char *word, const char *name, char **room, struct check_spec *s, struct err *e)
 {
-    size_t len = strlen(name);
-    bool is_good = len > 0 && len <= CHECK_SCRIPT_NAME_MAX;
-    for (size_t i = 0; i < len && is_good; i++)
-        is_good = is_host_char(name[i]);
-    if (!is_good)
+    size_t len = strspn(name, HOST_CHARS);
+    if (len == 0 || len > CHECK_SCRIPT_NAME_MAX || name[len] != '\0')
         return err_set(
             e, ERR_BADARG,
             "check \"%.80s\": script:NAME is expected, the name of a [script NAME] section of the configuration", word);

@@ -1,11 +1,5 @@
-/* Building the description of an instance from unchecked text.
- *
- * The happy path: count against the limits, validate what every instance has (address, numbers, id), add up the bytes,
- * take one block, and fill in the rest while validating. The block never changes afterwards, so the registry, the probe
- * plan and the history share it by reference.
- *
- * What can go wrong: any part may be wrong (the text names it and says what would be right), a limit may be passed,
- * memory may be short. Then the block is given back and nothing else has happened. */
+/* Builds the description of an instance from untrusted text: validates the fixed part, allocates one block, and fills
+ * in the optional attributes while validating them. The block is immutable afterwards and shared by reference. */
 #include "registry/description.h"
 
 #include <arpa/inet.h>
@@ -254,20 +248,9 @@ static int fill_meta(struct fill *f, struct err *e)
 static bool fold_port_name(const char *in, char out[PORT_NAME_MAX + 1])
 {
     size_t len = strnlen(in, PORT_NAME_MAX + 1);
-    bool has_letter = false;
-    if (len == 0 || len > PORT_NAME_MAX)
+    if (len > PORT_NAME_MAX || !tag_is_label(in) || strchr(in, '_') != NULL || strstr(in, "--") != NULL)
         return false;
-    for (size_t i = 0; i < len; i++) {
-        char c = in[i] >= 'A' && in[i] <= 'Z' ? (char)(in[i] | 0x20) : in[i];
-        bool is_letter = c >= 'a' && c <= 'z';
-        bool is_inner_hyphen = c == '-' && i > 0 && i + 1 < len && in[i - 1] != '-';
-        if (!is_letter && !(c >= '0' && c <= '9') && !is_inner_hyphen)
-            return false;
-        has_letter = has_letter || is_letter;
-        out[i] = c;
-    }
-    out[len] = '\0';
-    return has_letter;
+    return strspn(label_fold(in, out), "0123456789-") < len;
 }
 
 static int parse_port(const struct port_input *in, char name[PORT_NAME_MAX + 1], struct named_port *out, struct err *e)

@@ -89,7 +89,7 @@ struct description_input {
      * address and the port. description_new ignores `ttl` and `session`. */
     REGISTER_OPTIONS(DESCRIPTION_INPUT_MEMBER, ATTRIBUTE_SKIP)
     const char *address; /* "10.0.0.5", "2001:db8::1", "v4,v6", or the name of a host */
-    const char *port;    /* decimal text, 0..65535; 0: nothing listens, or nobody said where */
+    const char *port;    /* decimal text, 0..65535; 0 means none or unknown */
     uint32_t lease_ms;   /* 0: permanent; the caller applied default and bounds */
     const char *const *tags;
     size_t n_tags;

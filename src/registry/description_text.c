@@ -1,8 +1,5 @@
-/* Lines of text for what few instances have. They are read by people who open a store, too: so words, and no encoding
- * beyond two escapes.
- *
- * What can go wrong: the text is foreign bytes, whoever wrote the file. A line that is none of ours is an error that
- * names it. */
+/* Writes attributes as text and JSON, and parses the text. Operators read and edit stores, so the format has only two
+ * escapes and the parser treats it as untrusted. */
 #include "registry/description_text.h"
 
 #include <stdio.h>
@@ -36,7 +33,7 @@ void description_text_write(const struct description *d, struct buf *out)
             buf_putc(out, ' ');
             if (item.key != NULL) {
                 write_escaped(out, item.key);
-                buf_putc(out, a->separator);
+                buf_puts(out, a->separator);
             }
             write_escaped(out, item.value);
         }
@@ -79,39 +76,29 @@ void description_text_fini(struct description_text *t)
 static bool unescape(char *s)
 {
     char *to = s;
-    for (; *s != '\0'; s++) {
-        if (*s == '\\') {
-            s++;
-            if (*s != 'n' && *s != '\\')
-                return false;
-            *to++ = *s == 'n' ? '\n' : '\\';
-        } else {
+    for (; *s != '\0'; s++)
+        if (*s != '\\')
             *to++ = *s;
-        }
-    }
+        else if (s[1] == 'n' || s[1] == '\\')
+            *to++ = *++s == 'n' ? '\n' : '\\';
+        else
+            return false;
     *to = '\0';
     return true;
 }
 
-/* The part behind `separator`, which ends the part before; NULL if there is none. */
-static char *split(char *s, char separator)
-{
-    char *at = strchr(s, separator);
-    if (at != NULL)
-        *at++ = '\0';
-    return at;
-}
-
 static bool read_line(struct description_text *t, char *line, struct description_input *in)
 {
-    char *value = split(line, ' '), *key = value;
+    char *value = line;
+    const char *word = strsep(&value, " ");
     if (value == NULL || !unescape(value))
         return false;
     ATTRIBUTE_FOREACH (id) {
         const struct attribute *a = &attribute_table[id];
-        if (a->member != 0 || strcmp(line, a->stored_as) != 0)
+        if (a->member != 0 || strcmp(word, a->stored_as) != 0)
             continue;
-        if (a->type == ATTR_MAP && (value = split(key, a->separator)) == NULL)
+        const char *key = a->type == ATTR_MAP ? strsep(&value, a->separator) : NULL;
+        if (value == NULL)
             return false;
         attribute_add(in, &t->lists, id, key, value);
         return true;
@@ -141,8 +128,7 @@ int description_text_read(struct description_text *t, char *text, struct descrip
         if (!attribute_table[id].is_repeatable && attribute_table[id].member == 0)
             attribute_add(in, NULL, id, NULL, NULL);
     while (text != NULL && *text != '\0') {
-        char *line = text;
-        text = split(text, '\n');
+        char *line = strsep(&text, "\n");
         if (!read_line(t, line, in))
             return reject_line(line, e);
     }

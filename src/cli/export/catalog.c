@@ -75,11 +75,13 @@ static void collect_items(struct parts *p, enum attribute_id id, const struct re
         attribute_add(&p->in, &lists, id, text_of(&list->items[i]), text_of(&list->items[i + step - 1]));
 }
 
-/* Ignores a field of the wrong type. */
+/* Ignores a field that is missing or has the wrong type. */
 static void collect_attribute(struct parts *p, enum attribute_id id, const struct reply *field)
 {
     const struct attribute *a = &attribute_table[id];
-    if (field->type != (a->is_repeatable ? REPLY_LIST : a->type == ATTR_STRING ? REPLY_TEXT : REPLY_NUMBER))
+    if (field == NULL || field->type != (a->is_repeatable         ? REPLY_LIST
+                                         : a->type == ATTR_STRING ? REPLY_TEXT
+                                                                  : REPLY_NUMBER))
         return;
     if (id == ATTRIBUTE_PORT)
         collect_ports(p, field);
@@ -123,11 +125,8 @@ static void collect(struct parts *p, const struct reply *map, bool is_by_address
     };
     int64_t lease_ms = reply_field_number(map, "lease_ms", 1000 * reply_field_number(map, "lease", 0));
     p->in.lease_ms = lease_ms < 0 || lease_ms > UINT32_MAX ? 0 : (uint32_t)lease_ms;
-    ATTRIBUTE_FOREACH (id) {
-        const struct reply *field = reply_field(map, attribute_table[id].name);
-        if (field != NULL)
-            collect_attribute(p, id, field);
-    }
+    ATTRIBUTE_FOREACH (id)
+        collect_attribute(p, id, reply_field(map, attribute_table[id].name));
 }
 
 static enum instance_state state_of(const char *name)
