@@ -85,9 +85,11 @@ def test_service_file(server):
     assert {**said(static), "file": None} == {**said(s), "file": None, "lease": 0, "lease_ms": 0}
 
 
-def test_cluster(cluster):
-    c = cluster(nodes=2)
+def test_cluster(server, cluster):
+    s, c = server(), cluster(nodes=2)
+    register(s)
     register(c[0])
     wait_until(lambda: c[1].call("LIST", "web"))
     ignored = {"owner": None, "checks": None}  # Only the owner lists the checks.
-    assert {**said(c[1]), **ignored} == {**said(c[0]), **ignored}
+    assert {**said(c[1]), **ignored} == {**said(s), **ignored}
+    assert said(c[0]) == {**said(s), "owner": "n0"}
