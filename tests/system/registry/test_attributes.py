@@ -90,6 +90,7 @@ def test_cluster(server, cluster):
     register(s)
     register(c[0])
     wait_until(lambda: c[1].call("LIST", "web"))
-    ignored = {"owner": None, "checks": None}  # Only the owner lists the checks.
-    assert {**said(c[1]), **ignored} == {**said(s), **ignored}
-    assert said(c[0]) == {**said(s), "owner": "n0"}
+    assert said(c[1]) == {**said(s), "owner": "n0"}
+    # `ls` queries the owner, but a backup shows what this node read from etcd. Only the owner lists the checks.
+    [replica], [expected] = (json.loads(node.cli("backup", "-").stdout)["services"] for node in (c[1], s))
+    assert {**replica, "checks": None} == {**expected, "checks": None}
