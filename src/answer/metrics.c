@@ -46,10 +46,11 @@ static const struct metric rows[] = {
     {"notimp", "rcode=NOTIMP", "Queries for an unsupported operation.", AT(sum.notimp)},
     {"badvers", "rcode=BADVERS", "Queries with an unsupported EDNS version.", AT(sum.badvers)},
     {"badcookie", "rcode=BADCOOKIE", "Queries rejected for lack of a valid server cookie.", AT(sum.badcookie)},
-    {"limited", "rollcall_dns_limited_total", "Responses limited by [dns] rate_limit.", AT(sum.limited)},
+    {"rate_limited", "rollcall_dns_rate_limited_total", "Responses limited by [dns] rate_limit.", AT(sum.limited)},
     {"truncated", "rollcall_dns_truncated_total", "Responses with the TC flag set.", AT(sum.truncated)},
     {"dropped", NULL, "Messages dropped without a response.", AT(sum.dropped)},
-    {"cold", "rollcall_dns_cold_total", "Cache misses: the response had to be built first.", AT(sum.cold)},
+    {"cache_misses", "rollcall_dns_cache_misses_total", "Cache misses: the response had to be built first.",
+     AT(sum.cold)},
 };
 const struct metric_table answer_metrics = METRIC_TABLE(INFO_DNS, rows);
 

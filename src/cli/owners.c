@@ -56,7 +56,7 @@ static void take_answers(struct reply **ours, size_t n, struct reply *theirs, co
 {
     for (size_t i = 0; i < theirs->n; i++) {
         struct reply *said = &theirs->items[i], swap;
-        if (reply_field(said, "left") == NULL)
+        if (reply_field(said, "remaining") == NULL)
             continue; /* it is not the owner */
         struct reply **found = bsearch(&said, ours, n, sizeof(*ours), compare_ids);
         if (found == NULL || strcmp(owner_of(*found), node) != 0)

@@ -31,7 +31,7 @@ const char *screen_color(const char *word)
         const char *word, *color;
     } colors[] = {
         {"passing", GREEN},      {"warning", YELLOW}, {"critical", RED}, {"starting", CYAN}, {"draining", YELLOW},
-        {"maintenance", YELLOW}, {"held", YELLOW},    {"lost", RED},     {"ok", GREEN},      {"wrong", RED},
+        {"maintenance", YELLOW}, {"held", YELLOW},    {"lost", RED},     {"ok", GREEN},      {"error", RED},
     };
     for (size_t i = 0; i < sizeof(colors) / sizeof(colors[0]); i++) {
         size_t len = strlen(colors[i].word);

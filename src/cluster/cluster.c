@@ -50,7 +50,7 @@ static void log_etcd(struct cluster *c, bool is_failing)
     c->is_failing_told = is_failing;
     if (is_failing)
         c->failing_told_ms = c->now_ms;
-    cluster_log(c, is_failing ? LOG_LEVEL_WARN : LOG_LEVEL_INFO, is_failing ? "etcd_failing" : "etcd_answers", "etcd",
+    cluster_log(c, is_failing ? LOG_LEVEL_WARN : LOG_LEVEL_INFO, is_failing ? "etcd_failing" : "etcd_recovered", "etcd",
                 c->counts.failing);
 }
 

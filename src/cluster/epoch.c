@@ -110,7 +110,8 @@ void epoch_raise(struct cluster *c, const struct etcd_header *header, const stru
         retry_later(c, &c->copy.retry);
         return;
     }
-    cluster_log(c, LOG_LEVEL_INFO, "epoch", "etcd", "it is new to us: public revisions begin above all former ones");
+    cluster_log(c, LOG_LEVEL_INFO, "new_epoch", "etcd",
+                "it is new to us: public revisions begin above all former ones");
     c->copy.is_asking = true;
     c->parts.etcd->vtable->txn(c->parts.etcd, &txn, CALL_MS, raise_done, c);
 }

@@ -48,7 +48,7 @@ static int tell_nothing(struct cluster *c, const char *path, struct revision_con
 /* A value that makes no instance: the key is there, and for the registry nothing is. */
 static int instance_wrong(struct cluster *c, struct key *k, struct revision_context *x, const struct err *e)
 {
-    cluster_log(c, LOG_LEVEL_WARN, "wrong_value", k->path, e->text);
+    cluster_log(c, LOG_LEVEL_WARN, "invalid_etcd_value", k->path, e->text);
     note(c, k, NULL, 0, x);
     return tell_nothing(c, k->path, x);
 }

@@ -81,7 +81,7 @@ static void compact_done(void *arg, int code, const char *why)
 {
     struct cluster *c = arg;
     if (code != 0 && code != ERR_NOTFOUND) /* that: somebody else has */
-        cluster_log(c, LOG_LEVEL_WARN, "compact", "etcd", why);
+        cluster_log(c, LOG_LEVEL_WARN, "compaction_failed", "etcd", why);
 }
 
 /* What was there one compact_ms ago, and has changed since, is needed by nobody. */

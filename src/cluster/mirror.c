@@ -35,7 +35,7 @@ void copy_want(struct cluster *c, const char *why)
 {
     if (c->copy.is_wanted)
         return;
-    cluster_log(c, LOG_LEVEL_WARN, "copy_again", "etcd", why);
+    cluster_log(c, LOG_LEVEL_WARN, "resync_started", "etcd", why);
     c->copy.is_wanted = c->is_paused = true;
     c->copy.revision = 0;
     end_watch(c);
@@ -89,7 +89,7 @@ static void complete(struct cluster *c)
 {
     char keys[24];
     (void)snprintf(keys, sizeof(keys), "%zu", c->keys.len);
-    cluster_log(c, LOG_LEVEL_INFO, "copied", keys, "keys of instances");
+    cluster_log(c, LOG_LEVEL_INFO, "sync_completed", keys, "");
     audit_copied(c, c->copy.revision);
     values_sweep(c);
     c->copy.is_wanted = c->copy.is_serializable = false; /* the next one is to be no older than this */

@@ -100,7 +100,7 @@ uint64_t node_incarnation(const struct etcd_kv *kv)
 static void node_gone(struct cluster *c, struct node *n)
 {
     if (n->mod != 0)
-        cluster_log(c, LOG_LEVEL_INFO, "node_gone", n->name, "its session is over");
+        cluster_log(c, LOG_LEVEL_INFO, "node_left", n->name, "its session is over");
     forget_key(n);
     n->gone_ms = n->round_ms = c->now_ms;
 }
@@ -114,7 +114,7 @@ static int node_here(struct cluster *c, struct node *n, const struct etcd_kv *kv
         return ERR_NOMEM;
     }
     if (n->mod == 0)
-        cluster_log(c, LOG_LEVEL_INFO, "node_here", n->name, v->address);
+        cluster_log(c, LOG_LEVEL_INFO, "node_joined", n->name, v->address);
     forget_key(n);
     n->address = address;
     n->token = token;

@@ -10,7 +10,7 @@
 #define REGION_AT(field, count)                                                                                        \
     .offset = offsetof(struct config_region, field), .count_offset = offsetof(struct config_region, count)
 
-static const char *const answer_words[] = {"few", "all", "one", NULL};
+static const char *const answer_words[] = {"subset", "all", "one", NULL};
 static const char *const order_words[] = {"rotate", "random", "fixed", NULL};
 static const char *const on_empty_words[] = {"nodata", "nxdomain", "all", NULL};
 static const char *const ra_words[] = {"auto", "always", NULL};
@@ -107,7 +107,7 @@ static const struct option dns_options[] = {
              "zone's SOA record."},
     {"dns", "max_answers", &option_count16, AT(dns.policy.max_answers), .value = "8", .min = 1, .max = 4096,
      .help = "The addresses of one answer at most, while answer is few."},
-    {"dns", "answer", &option_choice, AT(dns.policy.answer), .value = "few", .words = answer_words,
+    {"dns", "answer", &option_choice, AT(dns.policy.answer), .value = "subset", .words = answer_words,
      .help = "How many addresses a question gets: few (at most max_answers, each query another fair part), all, or "
              "one. Questions for SRV records always get all that fits."},
     {"dns", "order", &option_choice, AT(dns.policy.order), .value = "rotate", .words = order_words,
@@ -211,7 +211,7 @@ static const struct option service_options[] = {
      .help = "As in [dns]."},
     {"service", "max_answers", &option_count16, SERVICE_AT(policy.max_answers), .sample = "3", .min = 1, .max = 4096,
      .help = "As in [dns]."},
-    {"service", "answer", &option_choice, SERVICE_AT(policy.answer), .sample = "few", .words = answer_words,
+    {"service", "answer", &option_choice, SERVICE_AT(policy.answer), .sample = "subset", .words = answer_words,
      .help = "As in [dns]."},
     {"service", "order", &option_choice, SERVICE_AT(policy.order), .sample = "random", .words = order_words,
      .help = "As in [dns]."},
@@ -255,7 +255,7 @@ static int region_finish(const struct draft_section *s, struct config *c, struct
     const struct config_region *r = s->values;
     int rc = 0;
     for (size_t i = 0; rc == 0 && i < r->n_near; i++)
-        rc = verify_region(s, "near", c, r->near[i], e);
+        rc = verify_region(s, "fallback", c, r->near[i], e);
     for (size_t i = 0; rc == 0 && i < r->n_subnets; i++)
         for (const struct config_region *other = c->regions; other < r; other++)
             for (size_t k = 0; k < other->n_subnets; k++)
@@ -271,7 +271,7 @@ static const struct option region_options[] = {
      .help = "Networks of its clients and instances. An address belongs to the region whose network is the smallest "
              "around it. At most 256 networks: where a cloud has more, give the one around them, and the exceptions to "
              "other regions."},
-    {"region", "near", &option_regions, REGION_AT(near, n_near), .value = "",
+    {"region", "fallback", &option_regions, REGION_AT(near, n_near), .value = "",
      .help = "The regions that take over first when too few instances are well here, the nearest first, as near = "
              "eu-central, us-east."},
 };

@@ -15,8 +15,9 @@ static int drop_privileges(const struct server *s, struct err *e)
 {
     const char *user = s->inputs->config->server.user;
     if (user == NULL && geteuid() == 0 && !s->source.is_dev) {
-        log_event(LOG_LEVEL_WARN, "runs_as_root", "why", "there is no user rollcall, or a script has a user of its own",
-                  "remedy", "set [server] user, to root if that is meant", NULL);
+        log_event(LOG_LEVEL_WARN, "runs_as_root", "reason",
+                  "there is no user rollcall, or a script has a user of its own", "remedy",
+                  "set [server] user, to root if that is meant", NULL);
     }
     return user != NULL ? privileges_drop(user, e) : 0;
 }
@@ -41,7 +42,7 @@ static void enter_sandbox(struct server *s)
     if (sandbox_enter(&o, &e) == 0)
         s->runs_no_programs = !o.runs_programs;
     else
-        log_event(LOG_LEVEL_WARN, "no_sandbox", "why", e.text, NULL);
+        log_event(LOG_LEVEL_WARN, "no_sandbox", "reason", e.text, NULL);
 }
 
 int server_confine(struct server *s, struct err *e)

@@ -48,7 +48,7 @@ static int run(const struct options *o, struct inputs *in)
     if (rc == 0)
         server_leave(&s);
     else
-        log_event(LOG_LEVEL_ERROR, "start_failed", "why", e.text, NULL);
+        log_event(LOG_LEVEL_ERROR, "start_failed", "reason", e.text, NULL);
     server_stop(&s);
     if (FREES_AT_EXIT)
         server_free(&s); /* seconds at a million instances, for what the kernel takes back at once */

@@ -54,7 +54,7 @@ static void warn_of_ns(const struct names *n)
             (d->zone != NULL && (zone_find(d->zone, &d->apex, DNS_NS) != NULL ||
                                  zone_find(d->zone, &ns, DNS_A) != NULL || zone_find(d->zone, &ns, DNS_AAAA) != NULL)))
             continue;
-        log_event(LOG_LEVEL_WARN, "ns_without_address", "name", dns_name_text(ns.wire, text), "why",
+        log_event(LOG_LEVEL_WARN, "ns_without_address", "name", dns_name_text(ns.wire, text), "reason",
                   "only wildcards are listened on; set [dns] ns_address if other servers delegate to this one", NULL);
     }
 }
@@ -190,7 +190,7 @@ static int read_and_apply(struct server *s, struct err *e)
     if (rc != 0) {
         struct err ignored;
         if (server_apply(s, s->inputs, &ignored) != 0) {
-            log_event(LOG_LEVEL_ERROR, "reload_half", "why", ignored.text, NULL);
+            log_event(LOG_LEVEL_ERROR, "reload_rollback_failed", "reason", ignored.text, NULL);
             return rc; /* `next` may be in use */
         }
         inputs_free(next);
@@ -219,7 +219,7 @@ void server_reload(struct server *s)
         log_event(LOG_LEVEL_INFO, "reloaded", "file", s->source.path, NULL);
     } else {
         s->failed_reloads++;
-        log_event(LOG_LEVEL_ERROR, "reload_failed", "why", e.text, "now", "everything is as before", NULL);
+        log_event(LOG_LEVEL_ERROR, "reload_failed", "reason", e.text, "impact", "everything is as before", NULL);
     }
     supervisor_tell("READY=1");
 }

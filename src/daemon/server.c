@@ -124,7 +124,7 @@ static void size_up(struct server *s)
     s->env.max_probe_connections =
         have >= wanted + KEPT_PROBES_MAX || have / 2 > KEPT_PROBES_MAX ? KEPT_PROBES_MAX : have / 2;
     if (have < wanted) {
-        log_event(LOG_LEVEL_WARN, "few_descriptors", "have", LOG_NUM(have), "wanted", LOG_NUM(wanted), "why",
+        log_event(LOG_LEVEL_WARN, "file_limit_low", "limit", LOG_NUM(have), "required", LOG_NUM(wanted), "reason",
                   "connections beyond them are turned away early; raise LimitNOFILE or ulimit -n", NULL);
     }
 }
@@ -308,7 +308,7 @@ static void tell_listeners(const struct server *s, int fd)
     json_close(&j, '}');
     buf_putc(&text, '\n');
     if (text.failed || write(fd, text.data, text.len) != (ssize_t)text.len)
-        log_event(LOG_LEVEL_WARN, "ready_fd", "why", strerror(errno), NULL);
+        log_event(LOG_LEVEL_WARN, "ready_fd_failed", "reason", strerror(errno), NULL);
     buf_fini(&text);
     close(fd);
 }

@@ -162,8 +162,8 @@ int server_store_load(struct server *s, struct err *e)
     if (rc == 0 && s->predecessor.fd >= 0 && s->predecessor.leases >= 0)
         server_leases_take(s, s->predecessor.leases);
     if (rc == 0 && r.instances + r.held > 0) {
-        log_event(LOG_LEVEL_INFO, "restored", "instances", LOG_NUM(r.instances), "held", LOG_NUM(r.held), "away_ms",
-                  r.away_ms != UINT64_MAX ? LOG_NUM(r.away_ms) : "unknown", "took_ms",
+        log_event(LOG_LEVEL_INFO, "restored", "instances", LOG_NUM(r.instances), "held", LOG_NUM(r.held), "downtime_ms",
+                  r.away_ms != UINT64_MAX ? LOG_NUM(r.away_ms) : "unknown", "duration_ms",
                   LOG_NUM(clock_mono_ms() - begin_ms), NULL);
     }
     return rc;
@@ -234,7 +234,7 @@ int server_store_save(struct server *s, char **path, struct err *e)
 void server_store_mend(struct server *s)
 {
     if (save_all(s, s->env.store) != 0) {
-        log_event(LOG_LEVEL_ERROR, "store_incomplete", "why",
+        log_event(LOG_LEVEL_ERROR, "store_incomplete", "reason",
                   "what a successor that failed has changed in it could not be written again", NULL);
     }
 }

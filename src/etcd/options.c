@@ -104,11 +104,11 @@ static const struct option options[] = {
              "or on loopback only."},
     {"etcd", "session", &option_seconds, AT(session_s), .value = "6s", .min = 2 * SECOND, .max = HOUR, .is_fixed = true,
      .help = "How long a node may be silent before others take its instances over. They are answered meanwhile."},
-    {"etcd", "freshness", &option_duration, AT(freshness_ms), .value = "2s", .min = 300 * MS, .max = HOUR,
+    {"etcd", "max_staleness", &option_duration, AT(freshness_ms), .value = "2s", .min = 300 * MS, .max = HOUR,
      .is_fixed = true,
      .help = "A node that has not heard for so long what etcd holds acknowledges nothing and ends no lease; its "
              "clients go to another one. At most half of session."},
-    {"etcd", "stale", &option_duration, AT(stale_ms), .value = "10s", .max = DAY, .is_fixed = true,
+    {"etcd", "stale_after", &option_duration, AT(stale_ms), .value = "10s", .max = DAY, .is_fixed = true,
      .help = "After so long the answers carry the Extended DNS Error \"stale answer\"; they are given all the same. "
              "0: never."},
     {"etcd", "compact", &option_duration, AT(compact_ms), .value = "1h", .max = 30 * DAY, .is_fixed = true,
@@ -212,13 +212,13 @@ static int verify_times(const struct draft_section *s, const struct config_etcd 
     char text[DURATION_TEXT_MAX];
     if (2 * (uint64_t)o->freshness_ms > (uint64_t)o->session_s * 1000) {
         return draft_error(
-            s, "freshness", e,
+            s, "max_staleness", e,
             "it should be at most half of session, which is %us: others take over what a silent node has, and "
             "that must know before",
             o->session_s);
     }
     if (o->stale_ms != 0 && o->stale_ms < o->freshness_ms) {
-        return draft_error(s, "stale", e, "it should not be shorter than freshness, which is %s",
+        return draft_error(s, "stale_after", e, "it should not be shorter than max_staleness, which is %s",
                            duration_format(o->freshness_ms, text));
     }
     return 0;

@@ -9,7 +9,7 @@ static void emit_upstreams(const void *values, struct metric_sink *sink)
     const struct forward_values *v = values;
     for (size_t i = 0; i < v->n_upstreams; i++) {
         const struct upstream_values *u = &v->upstreams[i];
-        metric_field(sink, LOG_NUM(i), "address=%s,rtt_ms=%.1f,unanswered=%" PRIu32 ",state=%s", u->address,
+        metric_field(sink, LOG_NUM(i), "address=%s,rtt_ms=%.1f,consecutive_timeouts=%" PRIu32 ",state=%s", u->address,
                      u->health.rtt_us / 1e3, u->health.silent, u->state);
     }
 }
@@ -31,29 +31,37 @@ static void emit_timeouts(const void *values, struct metric_sink *sink)
 #define AT(member) METRIC_MEMBER(struct forward_values, member)
 static const struct metric rows[] = {
     {NULL, "rollcall_forward_events_total", "Forwarding activity by event.", METRIC_FAMILY},
-    {"questions", "event=questions", "Queries for out-of-zone names or for other clusters.", AT(sum.questions)},
-    {"kept", "event=kept", "Queries answered locally: localhost and private reverse zones.", AT(sum.kept)},
+    {"forward_queries", "event=forward_queries", "Queries for out-of-zone names or for other clusters.",
+     AT(sum.questions)},
+    {"answered_locally", "event=answered_locally", "Queries answered locally: localhost and private reverse zones.",
+     AT(sum.kept)},
     {"cached", "event=cached", "Queries answered from the cache.", AT(sum.cached)},
     {"stale", "event=stale", "Queries answered from expired cache entries because no upstream responded.",
      AT(sum.stale)},
-    {"merged", "event=merged", "Queries coalesced with an identical in-flight query.", AT(sum.merged)},
+    {"coalesced", "event=coalesced", "Queries coalesced with an identical in-flight query.", AT(sum.merged)},
     {"refused", "event=refused", "Queries refused because their domain has no upstream.", AT(sum.refused)},
-    {"crowded", "event=crowded", "Queries rejected because too many were in flight.", AT(sum.crowded)},
-    {"remembered", "event=remembered", "Queries answered from the SERVFAIL cache.", AT(sum.remembered)},
+    {"overload_rejected", "event=overload_rejected", "Queries rejected because too many were in flight.",
+     AT(sum.crowded)},
+    {"servfail_cache_hits", "event=servfail_cache_hits", "Queries answered from the SERVFAIL cache.",
+     AT(sum.remembered)},
     {"answered", "event=answered", "Queries answered by an upstream.", AT(sum.answered)},
     {"prefetched", "event=prefetched", "Popular cache entries refreshed before they expired.", AT(sum.prefetched)},
     {"failed", "event=failed", "Queries that no upstream answered in time.", AT(sum.failed)},
     {"sent", "event=sent", "Queries sent to upstreams.", AT(sum.sent)},
-    {"unanswered", "event=unanswered", "Upstream queries that timed out.", AT(sum.unanswered)},
+    {"timeouts", "event=timeouts", "Upstream queries that timed out.", AT(sum.unanswered)},
     {"unreachable", "event=unreachable", "Upstream queries that could not be delivered.", AT(sum.unreachable)},
-    {"strays", "event=strays", "Late or forged responses that matched no query.", AT(sum.strays)},
-    {"suspected", "event=suspected", "Sockets replaced by TCP because of suspected spoofing.", AT(sum.suspected)},
+    {"unmatched_responses", "event=unmatched_responses", "Late or forged responses that matched no query.",
+     AT(sum.strays)},
+    {"spoofing_suspected", "event=spoofing_suspected", "Sockets replaced by TCP because of suspected spoofing.",
+     AT(sum.suspected)},
     {"failovers", "event=failovers", "Queries that failed over to other clusters.", AT(sum.failovers)},
-    {"rescued", "event=rescued", "Failovers that found an instance in another cluster.", AT(sum.rescued)},
+    {"failover_succeeded", "event=failover_succeeded", "Failovers that found an instance in another cluster.",
+     AT(sum.rescued)},
     {"upstream_files", NULL, "Files from which upstreams are read.", AT(files)},
-    {"upstream_<n>", NULL, "One line per upstream: address, rtt_ms, unanswered and state.", .emit = emit_upstreams},
-    {NULL, "rollcall_upstream_seconds", "Smoothed round-trip time by upstream, or 0 if unknown.", .emit = emit_rtt},
-    {NULL, "rollcall_upstream_unanswered", "Consecutive timeouts by upstream.", .emit = emit_timeouts},
+    {"upstream_<n>", NULL, "One line per upstream: address, rtt_ms, consecutive_timeouts and state.",
+     .emit = emit_upstreams},
+    {NULL, "rollcall_upstream_rtt_seconds", "Smoothed round-trip time by upstream, or 0 if unknown.", .emit = emit_rtt},
+    {NULL, "rollcall_upstream_consecutive_timeouts", "Consecutive timeouts by upstream.", .emit = emit_timeouts},
     {NULL, "rollcall_upstreams_failing", "1 while all default upstreams fail, otherwise 0.", AT(is_failing)},
 };
 const struct metric_table forward_metrics = METRIC_TABLE(INFO_FORWARD, rows);

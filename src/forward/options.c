@@ -132,7 +132,7 @@ static int init(const struct draft_section *s, struct config *c, struct err *e)
                            "addresses are below 168.192.in-addr.arpa, and the like");
     for (size_t i = 0; i < s->section->n_rows; i++) {
         const char *key = s->section->rows[i].key;
-        if (draft_value(s, key) != NULL && strcmp(key, "upstreams") != 0 && strcmp(key, "as") != 0)
+        if (draft_value(s, key) != NULL && strcmp(key, "upstreams") != 0 && strcmp(key, "remote_domain") != 0)
             return draft_error(s, key, e, "holds for all domains: it belongs into [forward]");
     }
     if (draft_value(s, "upstreams") == NULL)
@@ -167,7 +167,7 @@ static int finish(const struct draft_section *s, struct config *c, struct err *e
     if (!f->allow.has_local && f->allow.n == 0)
         return draft_error(s, "allow", e, "somebody must be allowed, as local; to forward nothing set upstreams = no");
     if (f->as.len != 0)
-        return draft_error(s, "as", e, "belongs into a section like [forward dc2.service.local]");
+        return draft_error(s, "remote_domain", e, "belongs into a section like [forward dc2.service.local]");
     int rc = resolve_failover(draft_section(s->draft, &dns_section), f, &c->dns.failover, &c->dns.policy, e);
     for (const struct draft_section *other = s->draft->first; rc == 0 && other != NULL; other = other->next) {
         struct config_service *service = other->values;
@@ -189,7 +189,7 @@ static const struct option options[] = {
              "server, for it is they who follow it. no: nothing is forwarded, and such questions are refused. The host "
              "names of instances are asked of the same servers, but for those that have a name themselves or a "
              "link-local address; where there are no others, of those in /etc/resolv.conf."},
-    {"forward", "as", &option_domain, AT(as), .value = "",
+    {"forward", "remote_domain", &option_domain, AT(as), .value = "",
      .help =
          "Only in a section [forward DOMAIN]: what its upstreams call the domain. With as = service.local in [forward "
          "dc2.service.local] the question web.dc2.service.local is asked there as web.service.local, and the names in "

@@ -19,7 +19,7 @@ static void emit_delays(const void *values, struct metric_sink *sink)
 #define AT(member) METRIC_MEMBER(struct health_values, member)
 static const struct metric rows[] = {
     {"probes_started", NULL, "Probes attempted.", AT(counts.started)},
-    {"probes_not_made", NULL, "Probes that could not be started.", AT(counts.failed)},
+    {"probes_not_started", NULL, "Probes that could not be started.", AT(counts.failed)},
     {"probes_waiting", "rollcall_probes_waiting", "Probes delayed by the concurrency limit.", AT(counts.waiting)},
     {"probes_running", "rollcall_probes_running", "Probes in progress.", AT(counts.running)},
     {"probes_skipped", "rollcall_probes_skipped_total", "Check intervals missed by delayed probes.",
@@ -27,9 +27,9 @@ static const struct metric rows[] = {
     {"probes_later_than_<n>ms", NULL, "Probes that started more than n milliseconds late.", .emit = emit_delays},
     {"probes_late_max_ms", NULL, "Longest delay of a probe.", AT(counts.late_max_ms)},
     {"checks_probed", "rollcall_checks", "Checks that this server probes.", AT(counts.checks)},
-    {"probe_connections_kept", NULL, "Maximum number of persistent probe connections.", AT(max_connections)},
+    {"probe_connections_max", NULL, "Maximum number of persistent probe connections.", AT(max_connections)},
     {NULL, "rollcall_check_results_total", "Completed probes by result.", METRIC_FAMILY},
-    {NULL, "result=not_made", "The probe could not be started.", AT(counts.results[CHECK_NONE])},
+    {NULL, "result=not_started", "The probe could not be started.", AT(counts.results[CHECK_NONE])},
     {NULL, "result=passing", "The probe succeeded.", AT(counts.results[CHECK_PASSING])},
     {NULL, "result=warning", "The probe reported a warning.", AT(counts.results[CHECK_WARNING])},
     {NULL, "result=critical", "The probe failed.", AT(counts.results[CHECK_CRITICAL])},

@@ -48,7 +48,7 @@ static const struct option options[] = {
     {"http", "insecure", &option_yesno, AT(insecure), .value = "no",
      .help = "Allows addresses beyond the loopback without tokens: everybody who reaches them can register and "
              "deregister everything."},
-    {"http", "names", &option_domains, LIST_AT(names), .value = "", .sample = "rollcall.example.com",
+    {"http", "allowed_hosts", &option_domains, LIST_AT(names), .value = "", .sample = "rollcall.example.com",
      .help = "Names by which this server is asked, with all below them. Who has no token and does not come through TLS "
              "is answered only if it asks for an address, a name without a dot, this server's own name, one in a "
              "domain of [dns] or one of these: a web page of a stranger can have a browser ask for any other."},

@@ -70,7 +70,7 @@ static const char *refusal_of_change(const struct http_call *call)
     bool is_unknown = strncmp(r->origin, "http://", 7) == 0 ? is_strangers(call->server, r->origin + 7)
                                                             : strcmp(r->origin, "null") == 0; /* it hides its name */
     return is_unknown ? "without a token a page changes something only if it was opened by an address, a name of "
-                        "[http] names or through TLS"
+                        "[http] allowed_hosts or through TLS"
                       : NULL;
 }
 
@@ -86,7 +86,7 @@ bool http_origin_refuses(struct http_call *call)
     (void)http_fail(
         call, 421,
         "%.100s may be the name of a stranger's page: ask by address, with a token or through TLS, or add the "
-        "name to [http] names",
+        "name to [http] allowed_hosts",
         host);
     return true;
 }

@@ -71,10 +71,10 @@ static void log_rate_limit(uint64_t network, bool is_limited)
     char text[LIMITED_TEXT_MAX];
     limited_network_text(network, text);
     if (is_limited) {
-        log_event(LOG_LEVEL_WARN, "rate_limited", "network", text, "why",
+        log_event(LOG_LEVEL_WARN, "rate_limited", "network", text, "reason",
                   "it asks for more than [dns] rate_limit answers a second, or somebody does in its name", NULL);
     } else {
-        log_event(LOG_LEVEL_INFO, "rate_limit_over", "network", text, NULL);
+        log_event(LOG_LEVEL_INFO, "rate_limit_ended", "network", text, NULL);
     }
 }
 
@@ -89,11 +89,11 @@ static void log_stall(struct nameserver *n)
     uint64_t since_ms = publish_behind_since_ms(n->env->publisher), now_ms = n->env->time->mono_ms;
     if (since_ms != 0 && n->stalled_since_ms == 0 && now_ms - since_ms >= STALL_WARN_MS) {
         n->stalled_since_ms = since_ms;
-        log_event(LOG_LEVEL_WARN, "answers_behind", "retired_bytes", LOG_NUM(answers_retired(n->env->answers)), "why",
-                  "a worker thread stands still and may hold old answers; changes and replies to writes wait for it",
-                  NULL);
+        log_event(
+            LOG_LEVEL_WARN, "publish_stalled", "retired_bytes", LOG_NUM(answers_retired(n->env->answers)), "reason",
+            "a worker thread stands still and may hold old answers; changes and replies to writes wait for it", NULL);
     } else if (since_ms == 0 && n->stalled_since_ms != 0) {
-        log_event(LOG_LEVEL_INFO, "answers_current", "behind_ms", LOG_NUM(now_ms - n->stalled_since_ms), NULL);
+        log_event(LOG_LEVEL_INFO, "publish_resumed", "publish_stalled_ms", LOG_NUM(now_ms - n->stalled_since_ms), NULL);
         n->stalled_since_ms = 0;
     }
 }

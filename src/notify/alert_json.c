@@ -8,13 +8,13 @@ void notice_json(struct json *j, const struct notice *n)
     json_text(j, "event", notice_kind_name(n->kind));
     json_text(j, "service", n->service);
     json_text(j, "id", n->subject);
-    json_text(j, "why", n->why);
+    json_text(j, "reason", n->why);
     json_uint(j, "number", n->number);
     json_uint(j, "time_us", n->wall_us);
     json_uint(j, "served", n->n_served);
     json_uint(j, "registered", n->n_registered);
     if (notice_lasted(n, &lasted_ms))
-        json_uint(j, "lasted_ms", lasted_ms);
+        json_uint(j, "duration_ms", lasted_ms);
     else
-        json_text(j, "lasted_ms", NULL);
+        json_text(j, "duration_ms", NULL);
 }

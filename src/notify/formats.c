@@ -135,7 +135,7 @@ static void put_time(struct json *j, const char *key, uint64_t wall_us)
 /* Severity is part of the name, so to speak: at the end of a trouble nobody knows how bad it was. */
 static const struct alert {
     const char *name, *severity;
-} instance_failed = {"RollcallInstanceFailed", "warning"}, service_empty = {"RollcallServiceEmpty", "critical"},
+} instance_failed = {"RollcallInstanceFailed", "warning"}, service_empty = {"RollcallServiceDown", "critical"},
   registry_degraded = {"RollcallDegraded", "warning"};
 
 static void put_alert(const struct notify_message *m, const struct notice *n, uint64_t end_us, struct json *j)

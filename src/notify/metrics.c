@@ -8,9 +8,10 @@ struct notify_values {
 
 #define AT(member) METRIC_MEMBER(struct notify_values, member)
 static const struct metric rows[] = {
-    {"problems", "rollcall_problems", "Active alerts for instances, services and the server.", AT(sums.problems)},
-    {"problems_without_room", NULL, "Alerts dropped because the alert table was full.", AT(sums.missed)},
-    {"notify_leads", NULL, "1 if this node sends the notifications, otherwise 0.", AT(is_leader)},
+    {"alerts_active", "rollcall_alerts_active", "Active alerts for instances, services and the server.",
+     AT(sums.problems)},
+    {"alerts_dropped", NULL, "Alerts dropped because the alert table was full.", AT(sums.missed)},
+    {"notify_leader", NULL, "1 if this node sends the notifications, otherwise 0.", AT(is_leader)},
     {"notify_sent", "rollcall_notify_sent_total", "Notifications delivered by this node.", AT(sums.sent)},
     {"notify_failed", "rollcall_notify_failed_total", "Failed delivery attempts.", AT(sums.failed)},
     {"notify_waiting", "rollcall_notify_waiting", "Pending alerts and recoveries, including silenced ones.",

@@ -11,8 +11,8 @@
 #define URL_CHARS "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-._~:/?#[]@!$&'()*+,;=%"
 #define DAY_MIN   (24 * 60)
 
-const char *const config_event_words[] = {"critical", "expired", "flapping", "passing",  "gone",
-                                          "empty",    "back",    "degraded", "restored", NULL},
+const char *const config_event_words[] = {"critical",     "expired",    "flapping", "passing",  "removed",
+                                          "service_down", "service_up", "degraded", "restored", NULL},
                   *const config_severity_words[] = {"info", "warning", "critical", NULL};
 
 /* ── words of a list, one bit each; none is all ── */
@@ -246,20 +246,21 @@ static const struct option options[] = {
     {"notify", "tags", &option_texts, LIST_AT(tags), .value = "", .max = INSTANCE_ID_MAX, .sample = "prod",
      .help = "Only instances that have one of these tags, and services that have such an instance."},
     {"notify", "events", &option_words, AT(events), .value = "", .words = config_event_words,
-     .sample = "critical, empty, back",
+     .sample = "critical, service_down, service_up",
      .help = "What is told: critical (an instance fails its checks), expired (its lease ended), flapping (it is held, "
-             "because it changes too often), passing (it is served again), gone (it was taken away while it had "
-             "failed), empty (a service has nobody left), back (it has again), degraded (the registry itself: its "
+             "because it changes too often), passing (it is served again), removed (it was taken away while it had "
+             "failed), service_down (a service has nobody left), service_up (it has again), degraded (the registry "
+             "itself: its "
              "store, etcd, a node, a certificate) and restored (that is over). Without it all. What is over is told "
              "only to who heard of its beginning."},
     {"notify", "severity", &option_choice, AT(severity), .value = "info", .words = config_severity_words,
      .help = "How bad it must be at least. critical: clients find nobody, or nothing can be registered. warning: a "
              "failure that others make up for. The end of a failure is told to who heard of its beginning."},
-    {"notify", "group", &option_duration, AT(group_ms), .value = "30s", .max = HOUR,
+    {"notify", "group_wait", &option_duration, AT(group_ms), .value = "30s", .max = HOUR,
      .help = "What happens within this time is one message. What is over before it ends is not told."},
-    {"notify", "repeat", &option_duration, AT(repeat_ms), .value = "4h", .max = 30 * DAY,
+    {"notify", "repeat_interval", &option_duration, AT(repeat_ms), .value = "4h", .max = 30 * DAY,
      .help = "What still fails is told again after this time. 0: never."},
-    {"notify", "quiet", &option_hours, AT(quiet), .value = "", .sample = "22:00-07:00",
+    {"notify", "quiet_hours", &option_hours, AT(quiet), .value = "", .sample = "22:00-07:00",
      .help = "Hours, in the time zone of this host, in which only what is critical is told, and its end. What still "
              "fails when they end is told then."},
 };

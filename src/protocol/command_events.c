@@ -20,12 +20,12 @@ void command_write_notice(struct resp_writer *w, const struct notice *n)
     resp_field_text(w, "event", notice_kind_name(n->kind));
     resp_field_text(w, "service", n->service);
     resp_field_text(w, "id", n->subject);
-    resp_field_text(w, "why", n->why);
+    resp_field_text(w, "reason", n->why);
     resp_field_int(w, "number", n->number);
     resp_field_int(w, "time_us", n->wall_us);
     resp_field_int(w, "served", n->n_served);
     resp_field_int(w, "registered", n->n_registered);
-    resp_text(w, "lasted_ms");
+    resp_text(w, "duration_ms");
     if (notice_lasted(n, &lasted_ms))
         resp_int(w, lasted_ms);
     else
@@ -75,7 +75,7 @@ static enum command_outcome list_silences(struct command_call *call)
         uint64_t left_us = x.until_us > s->time->wall_us ? x.until_us - s->time->wall_us : 0;
         resp_map(&call->reply, 3);
         resp_field_text(&call->reply, "service", x.service);
-        resp_field_int(&call->reply, "left", (left_us + US_PER_S - 1) / US_PER_S);
+        resp_field_int(&call->reply, "remaining", (left_us + US_PER_S - 1) / US_PER_S);
         resp_field_text(&call->reply, "note", x.note);
     }
     return COMMAND_REPLIED;

@@ -41,8 +41,8 @@ void command_write_test(struct resp_writer *w, const struct command_test *t)
     resp_map(w, 6);
     resp_field_text(w, "name", t->name);
     resp_field_int(w, "delivered", t->is_delivered);
-    resp_field_int(w, "ms", t->took_ms);
-    resp_field_text(w, "why", t->why);
+    resp_field_int(w, "duration_ms", t->took_ms);
+    resp_field_text(w, "reason", t->why);
     resp_field_text(w, "remedy", t->remedy);
-    resp_field_text(w, "exchange", t->exchange);
+    resp_field_text(w, "transcript", t->exchange);
 }

@@ -31,7 +31,7 @@ static void write_spilling(struct resp_writer *w, const struct publisher *p, con
     const char *name;
     if (n == 0)
         return;
-    resp_text(w, "spilling");
+    resp_text(w, "spillover");
     resp_array(w, n);
     for (size_t i = 0; (name = publish_region_name(p, i)) != NULL; i++)
         if (publish_is_spilling(s, i))
@@ -52,7 +52,7 @@ static void write_service(struct resp_writer *w, const struct publisher *p, cons
     for (enum instance_state state = STATE_STARTING; state <= STATE_LOST; state++)
         resp_field_int(w, instance_state_name(state), s->by_state[state]);
     resp_field_int(w, "revision", s->revision);
-    resp_field_int(w, "guard", until_s(now_ms, service_guard_end_ms(s)));
+    resp_field_int(w, "protection", until_s(now_ms, service_guard_end_ms(s)));
     write_spilling(w, p, s, n_spilling);
 }
 
@@ -128,7 +128,7 @@ static void write_lease_end(struct resp_writer *w, const struct instance *i, uin
     }
     uint64_t left_s = until_s(now_ms, i->deadline_ms), lease_s = (i->desc->lease_ms + MS_PER_S - 1) / MS_PER_S;
 
-    resp_text(w, "left");
+    resp_text(w, "remaining");
     if (i->deadline_ms == UINT64_MAX)
         resp_null(w);
     else
@@ -166,7 +166,7 @@ static void write_instance(struct resp_writer *w, const struct command_server *s
     resp_field_int(w, "port", d->port);
     resp_field_text(w, "state", instance_state_name(i->state));
     resp_field_int(w, "served", instance_is_served(i));
-    resp_field_int(w, "state_left", until_s(now_ms, instance_state_end_ms(i)));
+    resp_field_int(w, "state_remaining", until_s(now_ms, instance_state_end_ms(i)));
     ATTRIBUTE_FOREACH (id) {
         if (is_listed(d, id))
             write_attribute(w, d, id);

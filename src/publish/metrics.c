@@ -11,12 +11,12 @@ struct publish_values {
 #define AT(member) METRIC_MEMBER(struct publish_values, member)
 static const struct metric rows[] = {
     {NULL, "rollcall_names", "Published names, excluding instance names that are not queried.", AT(counts.names)},
-    {"names_hot", "rollcall_names_built", "Names with cached responses.", AT(counts.hot)},
-    {"names_cold", NULL, "Names without cached responses.", AT(uncached)},
-    {"names_wanted", NULL, "Build requests received from the workers.", AT(counts.wants)},
+    {"names_cached", "rollcall_names_cached", "Names with cached responses.", AT(counts.hot)},
+    {"names_uncached", NULL, "Names without cached responses.", AT(uncached)},
+    {"build_requests", NULL, "Build requests received from the workers.", AT(counts.wants)},
     {"retired_bytes", "rollcall_retired_bytes", "Size of replaced responses not yet freed.", AT(retired_bytes)},
-    {"behind_ms", "rollcall_answers_behind_seconds", "Time for which a stalled worker has blocked publishing.",
-     AT(stalled_ms)},
+    {"publish_stalled_ms", "rollcall_publish_stalled_seconds",
+     "Time for which a stalled worker has blocked publishing.", AT(stalled_ms)},
 };
 const struct metric_table publish_metrics = METRIC_TABLE(INFO_DNS, rows);
 
@@ -24,13 +24,13 @@ static void emit_regions(const void *publisher, struct metric_sink *sink)
 {
     const char *name;
     for (size_t i = 0; (name = publish_region_name(publisher, i)) != NULL; i++) {
-        metric_field(sink, name, "services_spilling=%" PRIu64, publish_spilling(publisher, i));
+        metric_field(sink, name, "spillover_services=%" PRIu64, publish_spilling(publisher, i));
         metric_sample(sink, publish_spilling(publisher, i), "region", name, NULL);
     }
 }
 
 static const struct metric region_rows[] = {
-    {"<region>", "rollcall_region_spilling_services", "Services that spill over to other regions, by client region.",
+    {"<region>", "rollcall_region_spillover_services", "Services that spill over to other regions, by client region.",
      .emit = emit_regions},
 };
 const struct metric_table region_metrics = METRIC_TABLE(INFO_REGIONS, region_rows);

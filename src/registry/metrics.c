@@ -31,8 +31,10 @@ static const struct metric rows[] = {
     {"expiries_total", "rollcall_leases_expired_total", "Leases that expired.", AT(counts.expiries)},
     {"state_changes_total", "rollcall_state_changes_total", "Instance state changes.", AT(counts.state_changes)},
     {"store_failures_total", "rollcall_store_failures_total", "Failed store writes.", AT(counts.store_failures)},
-    {"holds_total", "rollcall_holds_total", "Times a flapping instance was suppressed.", AT(counts.holds)},
-    {"guards", "rollcall_guards", "Services in protection mode, which serves unhealthy instances.", AT(counts.guards)},
-    {"guards_total", NULL, "Times a service entered protection mode.", AT(counts.guards_begun)},
+    {"flap_suppressions_total", "rollcall_flap_suppressions_total", "Times a flapping instance was suppressed.",
+     AT(counts.holds)},
+    {"services_protected", "rollcall_services_protected",
+     "Services in protection mode, which serves unhealthy instances.", AT(counts.guards)},
+    {"protections_total", NULL, "Times a service entered protection mode.", AT(counts.guards_begun)},
 };
 const struct metric_table registry_metrics = METRIC_TABLE(INFO_REGISTRY, rows);

@@ -108,7 +108,7 @@ static void on_refused(int number, siginfo_t *info, void *context)
     unsigned call = (unsigned)info->si_syscall;
     char text[24];
     log_event(LOG_LEVEL_ERROR, "system_call_refused", "call",
-              call < CALLS_MAX && call_names[call] != NULL ? call_names[call] : log_num(text, call), "why",
+              call < CALLS_MAX && call_names[call] != NULL ? call_names[call] : log_num(text, call), "reason",
               "[server] sandbox is strict", NULL);
     signal(SIGSYS, SIG_DFL);
     raise(SIGSYS); /* when this handler returns */

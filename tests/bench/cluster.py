@@ -40,7 +40,7 @@ class Node(servers.Rollcalld):
 
     def __init__(self, build, number, etcd):
         super().__init__(build, {"store.type": "etcd", "etcd.node": f"node-{number}", "etcd.endpoints": etcd.endpoints,
-                                 "etcd.session": f"{SESSION_S}s", "etcd.freshness": f"{SESSION_S // 2}s"})
+                                 "etcd.session": f"{SESSION_S}s", "etcd.max_staleness": f"{SESSION_S // 2}s"})
         self.number = number
         machine.spread(self.pid)
 
@@ -125,7 +125,7 @@ class Bench:
                                                  5 * self.args.seconds)]
         self.writes_per_s = (self.etcd.revision() - before) / (time.monotonic() - begin)
         self.renewed_per_s = sum(s["requests"] / s["seconds"] for s in seen)
-        self.passed = sum(int(node.info()["cluster_passed"]) for node in self.nodes)
+        self.passed = sum(int(node.info()["cluster_proxied"]) for node in self.nodes)
 
     def registered(self):
         return self.share * self.args.pairs * NODES

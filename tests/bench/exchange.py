@@ -76,7 +76,7 @@ class Bench:
         finish(load(self.args.build, server.registry, "register", 0, count, 0, 0, "TTL", "10m"))
         registered, cpu = time.monotonic(), machine.process_seconds(server.pid)
         servers.wait_for("the export", lambda: server.info()["export_keys"] == str(count)
-                         and server.info()["export_due"] == "0", 120)
+                         and server.info()["export_pending"] == "0", 120)
         self.export_s, self.register_s = time.monotonic() - begin, registered - begin
         self.export_cpu_s = machine.process_seconds(server.pid) - cpu
 

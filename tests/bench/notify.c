@@ -159,7 +159,7 @@ static void run(const struct row *r, const struct config *c)
 int main(void)
 {
     static const char text[] = "[notify a]\ntype = syslog\n[notify b]\ntype = syslog\nservices = service-*\n"
-                               "[notify c]\ntype = syslog\nseverity = critical\nquiet = 01:00-02:00\n";
+                               "[notify c]\ntype = syslog\nseverity = critical\nquiet_hours = 01:00-02:00\n";
     static const struct row rows[] = {{1000, 0}, {1000, 20}, {10000, 0}, {10000, 20}};
     static const struct config_section *const sections[] = {&notify_section};
     static const struct config_schema schema = {.sections = sections, .n_sections = 1};

@@ -19,7 +19,7 @@ TITLE = "Scale"
 DEFAULTS = {"services": 100000, "seconds": 15.0}
 QUICK = {"services": 200, "seconds": 0.5}
 STAYING = 1000          # services that are asked for
-ADDRESSES = 8          # of an answer: dns.answer = few
+ADDRESSES = 8          # of an answer: dns.answer = subset
 ASK_PER_S = 5000
 LEASE = "90s"           # longer than from a registration or renewal here to the next
 RENEW_SHARE = 0.03     # of the instances, renewed per second: 30,000 of a million
@@ -40,7 +40,7 @@ class Bench:
 
     def start(self):
         begin = time.monotonic()
-        self.server = servers.Rollcalld(self.args.build, {"dns.answer": "few",
+        self.server = servers.Rollcalld(self.args.build, {"dns.answer": "subset",
                                                           "registry.session_grace": f"{self.grace_s * 1000:.0f}ms"})
         self.facts.append(("start, empty", f"{(time.monotonic() - begin) * 1000:.0f} ms"))
         staying = STAYING * names.PER_SERVICE

@@ -344,7 +344,7 @@ static void on_change(void *arg, struct node *n, const struct effect *x)
 
 static void on_log(void *arg, struct node *n, const char *event, const char *what, const char *why)
 {
-    if (strcmp(event, "copied") == 0 && n->copied_us == 0)
+    if (strcmp(event, "sync_completed") == 0 && n->copied_us == 0)
         n->copied_us = n->all->time->now_us;
     truth_detail(arg, n->name, "%s %s%s%s", event, what, why[0] != '\0' ? ": " : "", why);
 }

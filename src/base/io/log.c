@@ -26,9 +26,9 @@
 #include "base/utf8.h"
 
 #define LOG_LINE_MAX  2048
-#define LOG_LINE_ROOM (LOG_LINE_MAX - 16) /* what is left over holds a quote, ` cut=yes` and the newline */
+#define LOG_LINE_ROOM (LOG_LINE_MAX - 24) /* what is left over holds a quote, ` cut=yes` and the newline */
 #define LOG_TIME_MAX  32
-#define LOG_LOST_MAX  32
+#define LOG_LOST_MAX  40
 
 static const struct log_level_row {
     const char *name;
@@ -204,7 +204,7 @@ static void write_line(struct log_line *l, enum log_sink sink)
     pthread_mutex_lock(&log_lock);
     size_t len = l->len;
     if (log_n_lost > 0 && !l->cut)
-        line_put(l, lost, (size_t)snprintf(lost, sizeof(lost), " lost=%" PRIu64, log_n_lost));
+        line_put(l, lost, (size_t)snprintf(lost, sizeof(lost), " dropped_lines=%" PRIu64, log_n_lost));
     bool is_told = l->len > len;
     line_put_reserved(l, "\n");
     if (!write_now(l, sink))
@@ -232,7 +232,7 @@ void log_event(enum log_level level, const char *event, ...)
         put_pair(&l, key, va_arg(args, const char *));
     va_end(args);
     if (l.cut)
-        line_put_reserved(&l, " cut=yes");
+        line_put_reserved(&l, " truncated=yes");
 
     if (sink == LOG_SINK_SYSLOG)
         syslog(log_levels[level].syslog, "%.*s", (int)l.len, l.text);

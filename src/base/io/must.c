@@ -7,6 +7,6 @@
 
 _Noreturn void must_fail(const char *expr, const char *file, int line)
 {
-    fprintf(stderr, "level=error event=bug at=%s:%d broken=\"%s\"\n", file, line, expr);
+    fprintf(stderr, "level=error event=bug at=%s:%d assertion=\"%s\"\n", file, line, expr);
     abort();
 }

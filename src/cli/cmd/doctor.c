@@ -26,9 +26,9 @@ static const struct {
     void (*run)(struct doctor *d);
     bool needs_server; /* its address for DNS */
 } checks[] = {
-    {"server", doctor_server, false},     {"etcd", doctor_etcd, false},      {"dns", doctor_dns, true},
-    {"nsswitch", doctor_nsswitch, false}, {"hosts", doctor_hosts, false},    {"resolv.conf", doctor_resolv, true},
-    {"nscd", doctor_nscd, false},         {"outside", doctor_outside, true}, {"lookup", doctor_lookup, true},
+    {"server", doctor_server, false},     {"etcd", doctor_etcd, false},         {"dns", doctor_dns, true},
+    {"nsswitch", doctor_nsswitch, false}, {"hosts", doctor_hosts, false},       {"resolv.conf", doctor_resolv, true},
+    {"nscd", doctor_nscd, false},         {"forwarding", doctor_outside, true}, {"lookup", doctor_lookup, true},
 };
 
 /* The running check, on a terminal, until it has something to say. */

@@ -23,11 +23,11 @@ static void write_text(const struct reply *e, struct buf *out)
 {
     char text[DURATION_TEXT_MAX];
     const char *service = reply_field_text(e, "service", ""), *id = reply_field_text(e, "id", ""),
-               *why = reply_field_text(e, "why", "");
+               *why = reply_field_text(e, "reason", "");
     const char *event = reply_field_text(e, "event", "?"), *color = screen_has_color() ? screen_color(event) : "";
-    int64_t lasted_ms = reply_field_number(e, "lasted_ms", -1);
+    int64_t lasted_ms = reply_field_number(e, "duration_ms", -1);
     screen_time(out, reply_field_number(e, "time_us", 0), true);
-    buf_printf(out, "  %-8s  %s%-8s%s  ", reply_field_text(e, "severity", "?"), color, event,
+    buf_printf(out, "  %-8s  %s%-12s%s  ", reply_field_text(e, "severity", "?"), color, event,
                color[0] != '\0' ? SCREEN_PLAIN : "");
     screen_text(out, service);
     buf_puts(out, service[0] != '\0' && id[0] != '\0' ? " " : "");

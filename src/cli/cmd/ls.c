@@ -27,7 +27,7 @@ static void write_states(const struct reply *service, struct buf *out)
 static void write_guard(const struct reply *service, struct buf *out)
 {
     char text[DURATION_TEXT_MAX];
-    int64_t left = reply_field_number(service, "guard", 0);
+    int64_t left = reply_field_number(service, "protection", 0);
     if (left > 0)
         buf_printf(out, "%sguarded for %s", out->len > 0 ? ", " : "", duration_format((uint64_t)left * 1000, text));
 }
@@ -35,7 +35,7 @@ static void write_guard(const struct reply *service, struct buf *out)
 /* "eu-west spills over": its clients are answered with instances of other regions, too. */
 static void write_spilling(const struct reply *service, struct buf *out)
 {
-    const struct reply *regions = reply_field(service, "spilling");
+    const struct reply *regions = reply_field(service, "spillover");
     for (size_t i = 0; regions != NULL && i < regions->n; i++)
         buf_printf(out, "%s%s spills over", out->len > 0 ? ", " : "", regions->items[i].text);
 }
@@ -79,7 +79,7 @@ static void write_endpoint(const struct reply *i, struct buf *out)
 static void write_state(const struct reply *i, struct buf *out)
 {
     char text[DURATION_TEXT_MAX];
-    int64_t left = reply_field_number(i, "state_left", 0);
+    int64_t left = reply_field_number(i, "state_remaining", 0);
     const char *state = reply_field_text(i, "state", "?");
     buf_puts(out, state);
     if (left > 0)
@@ -94,11 +94,11 @@ static void write_state(const struct reply *i, struct buf *out)
 static void write_left(const struct reply *i, struct buf *out)
 {
     char text[DURATION_TEXT_MAX];
-    int64_t left = reply_field_number(i, "left", -1);
+    int64_t left = reply_field_number(i, "remaining", -1);
     const char *file = reply_field_text(i, "file", "");
     if (file[0] != '\0') /* or a key, as etcd:/svc/web/a */
         buf_printf(out, "%s%s", strncmp(file, "etcd:", 5) == 0 ? "" : "file ", file);
-    else if (reply_field(i, "left") == NULL)
+    else if (reply_field(i, "remaining") == NULL)
         buf_putc(out, '?'); /* its owner cannot be reached */
     else
         buf_puts(out, left < 0 ? "permanent" : duration_format((uint64_t)left * 1000, text));

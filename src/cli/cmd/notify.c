@@ -22,9 +22,9 @@ static void write_exchange(char *lines, struct buf *out)
 
 static int show_test(const struct cli *cli, const struct reply *r)
 {
-    const struct reply *exchange = reply_field(r, "exchange");
+    const struct reply *exchange = reply_field(r, "transcript");
     bool is_delivered = reply_field_number(r, "delivered", 0) != 0;
-    const char *why = reply_field_text(r, "why", ""), *remedy = reply_field_text(r, "remedy", "");
+    const char *why = reply_field_text(r, "reason", ""), *remedy = reply_field_text(r, "remedy", "");
     struct buf out;
     buf_init(&out, 0);
     if (cli->is_json) {
@@ -33,7 +33,7 @@ static int show_test(const struct cli *cli, const struct reply *r)
     } else if (is_delivered) {
         buf_puts(&out, "delivered to ");
         screen_text(&out, why);
-        buf_printf(&out, " in %lld ms\n", (long long)reply_field_number(r, "ms", 0));
+        buf_printf(&out, " in %lld ms\n", (long long)reply_field_number(r, "duration_ms", 0));
     } else if (exchange != NULL && exchange->type == REPLY_TEXT) {
         write_exchange(exchange->text, &out);
     }

@@ -25,7 +25,7 @@ static void write_table(const struct reply *list, struct buf *out)
     screen_cell(&t, "NOTE");
     for (size_t i = 0; i < list->n; i++) {
         screen_cell(&t, reply_field_text(&list->items[i], "service", "?"));
-        screen_cell(&t, duration_tell((uint64_t)reply_field_number(&list->items[i], "left", 0) * 1000, left));
+        screen_cell(&t, duration_tell((uint64_t)reply_field_number(&list->items[i], "remaining", 0) * 1000, left));
         screen_cell(&t, reply_field_text(&list->items[i], "note", ""));
     }
     screen_table_write(&t, out);

@@ -23,7 +23,7 @@
 #define STATE_WIDTH 8
 #define CHECK_WIDTH 11
 
-static const char *const state_names[] = {"ok", "warning", "wrong"};
+static const char *const state_names[] = {"ok", "warning", "error"};
 
 /* ── findings ── */
 
@@ -94,7 +94,7 @@ static void write_json(const struct doctor *d, enum doctor_state state, const ch
     json_open(&j, NULL, '{');
     json_text(&j, "check", d->check);
     json_text(&j, "state", state_names[state]);
-    json_text(&j, "what", what);
+    json_text(&j, "message", what);
     if (fix->file != NULL)
         json_text(&j, "file", fix->file);
     if (fix->lines[0] != '\0')

@@ -309,8 +309,8 @@ static void check_exchange(struct doctor *d)
 {
     static const struct {
         const char *row, *what;
-    } ways[] = {{"import_waits", "services that others write to etcd stay as they were"},
-                {"export_waits", "etcd is not told of changes"}};
+    } ways[] = {{"import_stalled", "services that others write to etcd stay as they were"},
+                {"export_stalled", "etcd is not told of changes"}};
     for (size_t i = 0; i < sizeof(ways) / sizeof(ways[0]); i++) {
         char why[256];
         origin_find_line(buf_cstr(&d->info), ways[i].row, why, sizeof(why));

@@ -57,8 +57,8 @@ static bool take_figures(struct follower *f, const char *text)
 {
     const struct info_counters was = f->figures;
     f->figures.services = strtoull(info_digits(text, "\nservices:"), NULL, 10);
-    f->figures.guards = strtoull(info_digits(text, "\nguards:"), NULL, 10);
-    f->figures.guards_total = strtoull(info_digits(text, "\nguards_total:"), NULL, 10);
+    f->figures.guards = strtoull(info_digits(text, "\nservices_protected:"), NULL, 10);
+    f->figures.guards_total = strtoull(info_digits(text, "\nprotections_total:"), NULL, 10);
     return memcmp(&was, &f->figures, sizeof(was)) != 0;
 }
 

@@ -33,10 +33,22 @@
 
 static void on_log(void *arg, int level, const char *event, const char *what, const char *why)
 {
-    if (why != NULL && why[0] != '\0')
-        log_event((enum log_level)level, event, "what", what, "why", why, NULL);
-    else
-        log_event((enum log_level)level, event, "what", what, NULL);
+    static const char *const keys[][3] = {
+        {"leader", "node"},
+        {"node_joined", "node", "address"},
+        {"node_left", "node", "reason"},
+        {"session_lost", "node", "reason"},
+        {"invalid_etcd_value", "key", "reason"},
+        {"sync_completed", "instances"},
+    };
+    bool has_detail = why != NULL && why[0] != '\0';
+    for (size_t i = 0; i < sizeof(keys) / sizeof(keys[0]); i++) {
+        if (strcmp(event, keys[i][0]) == 0) {
+            log_event((enum log_level)level, event, keys[i][1], what, has_detail ? keys[i][2] : NULL, why, NULL);
+            return;
+        }
+    }
+    log_event((enum log_level)level, event, has_detail ? "reason" : NULL, why, NULL);
 }
 
 static bool knows_token(void *arg, const char *token)
@@ -153,7 +165,7 @@ static void log_waiting(struct local_node *n)
         return;
     if (n->tell_ms != 0) { /* not at once: most starts take no time */
         cluster_status(n->cluster, &now);
-        log_event(LOG_LEVEL_WARN, "waiting", "for", "the registry in etcd", "why",
+        log_event(LOG_LEVEL_WARN, "waiting_for_etcd", "reason",
                   now.failing[0] != '\0' ? now.failing : "it is being read", NULL);
         supervisor_tell("STATUS=waiting for etcd\nEXTEND_TIMEOUT_USEC=" PATIENCE);
     }
@@ -167,8 +179,8 @@ static void log_staleness(struct local_node *n)
     cluster_status(n->cluster, &now);
     if (n->is_stale) {
         n->stale_since_ms = n->time->mono_ms - now.age_ms;
-        log_event(LOG_LEVEL_WARN, "stale", "age_ms", now.age_ms != UINT64_MAX ? LOG_NUM(now.age_ms) : "unknown", "why",
-                  now.failing[0] != '\0' ? now.failing : "etcd does not answer", "now",
+        log_event(LOG_LEVEL_WARN, "stale", "age_ms", now.age_ms != UINT64_MAX ? LOG_NUM(now.age_ms) : "unknown",
+                  "reason", now.failing[0] != '\0' ? now.failing : "etcd does not answer", "impact",
                   "names are answered as they were; nothing is registered and no lease ends here", NULL);
     } else {
         log_event(LOG_LEVEL_INFO, "fresh", "stale_ms", LOG_NUM(n->time->mono_ms - n->stale_since_ms), NULL);
@@ -208,7 +220,7 @@ static void begin_iteration(struct local_node *n)
     cluster_begin(n->cluster, n->time->mono_ms, n->time->wall_us);
     if (cluster_is_superseded(n->cluster)) {
         log_event(
-            LOG_LEVEL_ERROR, "superseded", "node", n->name, "why",
+            LOG_LEVEL_ERROR, "superseded", "node", n->name, "reason",
             "another process started under this name and has taken its place; two nodes need two names ([etcd] node)",
             NULL);
         module_shut_down(n->env, STOP_SUPERSEDED);

@@ -182,7 +182,8 @@ static void disconnect(struct peer *peer)
 static void lose(struct peer *peer, const char *why)
 {
     if (!peer->is_told)
-        log_event(LOG_LEVEL_WARN, "node_unreachable", "node", peer->node, "address", peer->address, "why", why, NULL);
+        log_event(LOG_LEVEL_WARN, "node_unreachable", "node", peer->node, "address", peer->address, "reason", why,
+                  NULL);
     peer->is_told = true;
     peer->rest_ms = now_ms(peer->peers) + REST_MS;
     disconnect(peer);

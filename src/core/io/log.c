@@ -36,7 +36,7 @@ static void log_policy(const struct effect *x)
 {
     const struct service *s = x->u.change.service;
     if (s->is_hidden) {
-        log_event(LOG_LEVEL_WARN, "service_hidden", "service", s->name, "why", "a static name of the zone file wins",
+        log_event(LOG_LEVEL_WARN, "service_hidden", "service", s->name, "reason", "a static name of the zone file wins",
                   NULL);
     } else {
         log_event(LOG_LEVEL_DEBUG, "service_options", "service", s->name, NULL);
@@ -56,7 +56,7 @@ static const char *why_guard_ended(const struct service *s)
 static void log_guard(enum change_kind kind, const struct service *s)
 {
     log_event(LOG_LEVEL_WARN, change_kind_name(kind), "service", s->name, "registered", LOG_NUM(s->n_registered),
-              "passing", LOG_NUM(s->n_served), "failed", LOG_NUM(s->n_failed), "why",
+              "passing", LOG_NUM(s->n_served), "failed", LOG_NUM(s->n_failed), "reason",
               kind == CHANGE_GUARD_BEGAN ? "below protect_threshold: the failed ones are served, too"
                                          : why_guard_ended(s),
               NULL);
@@ -79,8 +79,8 @@ void journal_change(void *arg, const struct effect *x)
         break;
     case CHANGE_STATE:
         log_event(LOG_LEVEL_INFO, kind, "service", service, "id", d->id, "old",
-                  instance_state_name(x->u.change.old_state), "new", instance_state_name(x->u.change.new_state), "why",
-                  why(x, reason), NULL);
+                  instance_state_name(x->u.change.old_state), "new", instance_state_name(x->u.change.new_state),
+                  "reason", why(x, reason), NULL);
         break;
     case CHANGE_REGISTERED:
     case CHANGE_REPLACED:

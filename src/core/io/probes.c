@@ -34,7 +34,7 @@ static void warn_of_probe(struct probes *p, const char *why)
         return;
     struct health_counts n;
     health_counts(p->health, &n);
-    log_event(LOG_LEVEL_WARN, "probe_not_made", "why", why, "so_far", LOG_NUM((long long)n.failed + 1), NULL);
+    log_event(LOG_LEVEL_WARN, "probe_not_started", "reason", why, "count", LOG_NUM((long long)n.failed + 1), NULL);
 }
 
 static void on_done(void *arg, uint64_t probe, enum check_status status, const char *output)
@@ -53,15 +53,15 @@ static void warn_of_load(struct probes *p, const struct probe_job *job)
     health_counts(p->health, &n);
     if (job->late_ms > PROBE_LATE_MS && may_warn(p, &p->late_warned_ms)) {
         log_event(LOG_LEVEL_WARN, "probes_late", "late_ms", LOG_NUM((long long)job->late_ms), "running",
-                  LOG_NUM((long long)n.running), "waiting", LOG_NUM((long long)n.waiting), "why",
+                  LOG_NUM((long long)n.running), "waiting", LOG_NUM((long long)n.waiting), "reason",
                   n.running >= health_config(p->env->config)->max_probes ? "max_probes run already; many do not answer?"
                                                                          : "more became due than could be started",
                   NULL);
     }
     if (n.checks > p->env->max_probe_connections && !p->has_warned_kept) {
         p->has_warned_kept = true;
-        log_event(LOG_LEVEL_WARN, "few_probe_connections", "checks", LOG_NUM((long long)n.checks), "kept",
-                  LOG_NUM((long long)p->env->max_probe_connections), "why",
+        log_event(LOG_LEVEL_WARN, "probe_connection_limit", "checks", LOG_NUM((long long)n.checks), "limit",
+                  LOG_NUM((long long)p->env->max_probe_connections), "reason",
                   "probes beyond them connect anew each time; raise LimitNOFILE or ulimit -n", NULL);
     }
 }

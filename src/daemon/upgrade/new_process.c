@@ -115,7 +115,7 @@ static void relieve(struct predecessor *p)
         rc = rc == 0 || rc == ERR_MORE ? handover_receive(p->fd, &m) : rc;
     } while (rc == ERR_MORE); /* while it lives both answer DNS, but only one may take requests */
     if (rc != 0) {
-        log_event(LOG_LEVEL_WARN, "predecessor_died", "why",
+        log_event(LOG_LEVEL_WARN, "old_process_died", "reason",
                   "the replaced server has ended without a word; this one goes on", NULL);
     }
     close(p->fd);

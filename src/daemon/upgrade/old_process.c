@@ -57,7 +57,7 @@ static void refuse(struct server *s, const char *why)
 {
     char text[ERR_TEXT_MAX + 4];
     snprintf(text, sizeof(text), "no %s", why);
-    log_event(LOG_LEVEL_WARN, "not_replaced", "pid", LOG_NUM(s->successor.pid), "why", why, NULL);
+    log_event(LOG_LEVEL_WARN, "upgrade_failed", "pid", LOG_NUM(s->successor.pid), "reason", why, NULL);
     handover_say(s->successor.fd, text); /* it sees the end in any case */
     part(s);
     set_stage(s, SUCCESSOR_NONE);
@@ -216,7 +216,7 @@ static void take_back(struct server *s)
     set_stage(s, SUCCESSOR_NONE);
     modules_emit(&s->modules, MODULE_RETAKE);
     if (rc != 0) {
-        log_event(LOG_LEVEL_ERROR, "store_lost", "why", e.text, NULL);
+        log_event(LOG_LEVEL_ERROR, "store_reopen_failed", "reason", e.text, NULL);
         module_shut_down(&s->env, STOP_FAILED);
         return;
     }
@@ -275,7 +275,7 @@ static void on_gone(struct server *s)
     part(s);
     if (x->stage == SUCCESSOR_SERVES)
         return; /* there is no way back */
-    log_event(LOG_LEVEL_WARN, "not_replaced", "pid", LOG_NUM(x->pid), "why",
+    log_event(LOG_LEVEL_WARN, "upgrade_failed", "pid", LOG_NUM(x->pid), "reason",
               "the new process has ended before it could serve", NULL);
     if (x->stage == SUCCESSOR_READS) {
         set_stage(s, SUCCESSOR_FAILED);
@@ -317,7 +317,7 @@ static void on_connect(struct ev_loop *loop, struct ev_io *io, int events)
         refuse(s, why);
         return;
     }
-    log_event(LOG_LEVEL_INFO, "being_replaced", "pid", LOG_NUM(x->pid), NULL);
+    log_event(LOG_LEVEL_INFO, "upgrade_started", "pid", LOG_NUM(x->pid), NULL);
     set_stage(s, SUCCESSOR_STARTS);
     x->end_ms = s->env.time->mono_ms + TAKE_MS;
     ev_io_set(&x->on_message, x->fd, EV_READ);
@@ -331,7 +331,7 @@ static void end_late(struct successor *x, uint64_t now_ms)
 {
     bool is_awaited = x->stage >= SUCCESSOR_STARTS && x->stage <= SUCCESSOR_READS;
     if (is_awaited && now_ms >= x->end_ms) {
-        log_event(LOG_LEVEL_WARN, "successor_hangs", "pid", LOG_NUM(x->pid), "why",
+        log_event(LOG_LEVEL_WARN, "upgrade_timeout", "pid", LOG_NUM(x->pid), "reason",
                   "it does not serve in time, and is killed", NULL);
         x->end_ms = now_ms + TAKE_MS;
         (void)kill(x->pid, SIGKILL);
@@ -371,7 +371,7 @@ void successor_await(struct server *s)
     if (fd >= 0) {
         ev_io_start(s->env.loop, &x->on_connect);
     } else {
-        log_event(LOG_LEVEL_WARN, "not_replaceable", "why",
+        log_event(LOG_LEVEL_WARN, "upgrade_unavailable", "reason",
                   s->sockets.n_dns > 0 ? strerror(errno) : "it listens to no DNS", NULL);
     }
 }

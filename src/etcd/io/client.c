@@ -44,7 +44,7 @@ static void use(struct etcd_client *c, struct etcd_endpoint *p)
     c->current = p;
     c->first = (size_t)(p - c->endpoints);
     p->well_ms = clock_mono_ms();
-    log_event(LOG_LEVEL_INFO, "etcd_member", "endpoint", p->text, NULL);
+    log_event(LOG_LEVEL_INFO, "etcd_endpoint_selected", "endpoint", p->text, NULL);
 }
 
 /* Uses a member that is there, or tries one more. */
@@ -95,7 +95,7 @@ static void pause_endpoint(struct etcd_endpoint *p, const char *why)
         return;
     c->current = NULL;
     c->first = (size_t)(p - c->endpoints + 1) % c->n_endpoints;
-    log_event(LOG_LEVEL_WARN, "etcd_member_left", "endpoint", p->text, "why", why, NULL);
+    log_event(LOG_LEVEL_WARN, "etcd_endpoint_failed", "endpoint", p->text, "reason", why, NULL);
 }
 
 static void on_opened(void *arg)

@@ -58,15 +58,15 @@ static void on_tell(void *arg, const char *key, const char *why)
 {
     struct imports *m = arg;
     if (key != NULL) {
-        log_event(LOG_LEVEL_WARN, "import_skipped", "key", key, "why", why, NULL);
+        log_event(LOG_LEVEL_WARN, "import_skipped", "key", key, "reason", why, NULL);
         return;
     }
     snprintf(m->waits, sizeof(m->waits), "%s", why != NULL ? why : "");
     if (why != NULL) {
-        log_event(LOG_LEVEL_WARN, "import_waits", "why", why, "now",
+        log_event(LOG_LEVEL_WARN, "import_stalled", "reason", why, "impact",
                   m->is_complete ? "what was imported stays as it is" : "it is tried again", NULL);
     } else {
-        log_event(LOG_LEVEL_INFO, "import_goes_on", NULL);
+        log_event(LOG_LEVEL_INFO, "import_resumed", NULL);
     }
 }
 
@@ -136,13 +136,13 @@ void imports_free(struct imports *m)
 static void finish_startup(struct module_env *env, bool is_complete)
 {
     if (!is_complete && env->upgrade == UPGRADE_TAKING_OVER) {
-        log_event(LOG_LEVEL_ERROR, "start_failed", "why",
+        log_event(LOG_LEVEL_ERROR, "start_failed", "reason",
                   "etcd does not give what is to be imported; the running server, which may have it, goes on", NULL);
         module_shut_down(env, STOP_FAILED);
         return;
     }
     if (!is_complete) {
-        log_event(LOG_LEVEL_WARN, "import_late", "why", "etcd has not given all of it in time", "now",
+        log_event(LOG_LEVEL_WARN, "import_timeout", "reason", "etcd has not given all of it in time", "impact",
                   "names are answered without the rest", NULL);
     }
     env->emit(env, MODULE_SYNCED);

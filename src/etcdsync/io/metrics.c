@@ -11,18 +11,18 @@ struct etcdsync_values {
 static const struct metric import_rows[] = {
     {"import_keys", NULL, "Keys found in the import sources.", AT(import.keys)},
     {"import_instances", NULL, "Instances imported.", AT(import.instances)},
-    {"import_copies", NULL, "Full resyncs of an import source.", AT(import.copies)},
+    {"import_resyncs", NULL, "Full resyncs of an import source.", AT(import.copies)},
     {"import_complete", NULL, "1 once every source has been read, otherwise 0.", AT(import.is_complete)},
-    {"import_waits", NULL, "Reason why the import is stalled, or empty.", AT(import_error)},
+    {"import_stalled", NULL, "Reason why the import is stalled, or empty.", AT(import_error)},
 };
 const struct metric_table import_metrics = METRIC_TABLE(INFO_IMPORT, import_rows);
 
 static const struct metric export_rows[] = {
     {"export_keys", NULL, "Exported keys, including those pending deletion.", AT(export.keys)},
-    {"export_due", NULL, "Keys waiting to be written or verified.", AT(export.due)},
+    {"export_pending", NULL, "Keys waiting to be written or verified.", AT(export.due)},
     {"export_writes", NULL, "Keys written.", AT(export.writes)},
     {"export_failures", NULL, "Failed etcd requests.", AT(export.failures)},
-    {"export_waits", NULL, "Reason why the export is stalled, or empty.", AT(export_error)},
+    {"export_stalled", NULL, "Reason why the export is stalled, or empty.", AT(export_error)},
 };
 const struct metric_table export_metrics = METRIC_TABLE(INFO_EXPORT, export_rows);
 

@@ -63,7 +63,7 @@ static void add_server(struct gathering *g, const struct forward_server *server,
     while (i < o->table.n_servers && memcmp(&o->table.servers[i], server, sizeof(*server)) != 0)
         i++;
     if (i == FORWARD_SERVERS_MAX) {
-        log_event(LOG_LEVEL_WARN, "forward_too_many", "why", "only the first 32 upstreams are asked", NULL);
+        log_event(LOG_LEVEL_WARN, "forward_limit_exceeded", "reason", "only the first 32 upstreams are asked", NULL);
         return;
     }
     uint32_t bit = UINT32_C(1) << i;
@@ -81,7 +81,7 @@ static void add_file(struct gathering *g, const char *path)
     memset(servers, 0, sizeof(servers));
     int n = host_name_servers(path, servers, CONFIG_LIST_MAX);
     if (n < 0)
-        log_event(LOG_LEVEL_WARN, "forward_file", "file", path, "why", "it cannot be read", NULL);
+        log_event(LOG_LEVEL_WARN, "forward_file_unreadable", "file", path, "reason", "it cannot be read", NULL);
     for (int i = 0; i < n; i++)
         add_server(g, &servers[i], false);
 }
@@ -127,7 +127,8 @@ static void add_route(struct gathering *g, const struct config_forward *section,
     char name[DNS_NAME_TEXT_MAX];
     bool has_host = false; /* that is still to be resolved, perhaps; if it cannot, that is told */
     if (o->table.n_routes == FORWARD_ROUTES_MAX) {
-        log_event(LOG_LEVEL_WARN, "forward_too_many", "why", "only the first 63 sections [forward DOMAIN] hold", NULL);
+        log_event(LOG_LEVEL_WARN, "forward_limit_exceeded", "reason",
+                  "only the first 63 sections [forward DOMAIN] hold", NULL);
         return;
     }
     g->servers = 0;
@@ -136,7 +137,7 @@ static void add_route(struct gathering *g, const struct config_forward *section,
         add_upstream(g, &section->upstreams[i]);
     }
     if (section->n_upstreams > 0 && g->servers == 0 && !has_host) {
-        log_event(LOG_LEVEL_WARN, "forward_nobody", "domain", dns_name_text(section->domain.wire, name), "why",
+        log_event(LOG_LEVEL_WARN, "no_upstreams", "domain", dns_name_text(section->domain.wire, name), "reason",
                   "no upstream is left but this server itself: set [forward] upstreams", NULL);
     }
     o->table.routes[o->table.n_routes++] = (struct forward_route){.domain = section->domain,
@@ -200,11 +201,11 @@ void forwarding_networks(const struct config_clients *c, networks_add *add, void
     for (size_t i = 0; i < c->n; i++)
         is_well = add(list, &c->networks[i]) && is_well;
     if (v.is_full) {
-        log_event(LOG_LEVEL_WARN, "too_many_networks", "why",
+        log_event(LOG_LEVEL_WARN, "too_many_networks", "reason",
                   "this host has more networks than a list of clients can hold", NULL);
     }
     if (!is_well)
-        log_event(LOG_LEVEL_WARN, "networks_unknown", "why", "the networks of this host are not all known", NULL);
+        log_event(LOG_LEVEL_WARN, "networks_unknown", "reason", "the networks of this host are not all known", NULL);
 }
 
 static bool add_to_acl(void *acl, const struct config_network *network)
@@ -270,7 +271,7 @@ static void on_poll(struct ev_loop *loop, struct ev_timer *timer, int events)
     }
     uint64_t networks = host_networks_digest();
     if (networks != f->networks) {
-        log_event(LOG_LEVEL_INFO, "networks_changed", "now", "clients of this host's networks are known anew", NULL);
+        log_event(LOG_LEVEL_INFO, "networks_changed", "impact", "clients of this host's networks are known anew", NULL);
         f->networks = networks;
         has_changed = true;
     }
@@ -299,7 +300,7 @@ static void watch_host(struct forwarding *f, const char *name)
     if (hosts_follow(f->env->hosts, name, clock_mono_ms(), &host->follower) == 0)
         f->n_hosts++;
     else
-        log_event(LOG_LEVEL_WARN, "forward_host", "name", name, "why", "out of memory", NULL);
+        log_event(LOG_LEVEL_WARN, "upstream_lookup_failed", "name", name, "reason", "out of memory", NULL);
 }
 
 static void watch_section(struct forwarding *f, const struct config_forward *section)

@@ -34,12 +34,12 @@ static struct forward_health health(const struct forwarding *f, size_t server)
 static const char *state_of(const struct forward_health *h)
 {
     if (h->is_loop)
-        return "asks this server in turn";
+        return "forwarding_loop";
     if (h->silent > 0)
-        return "does not answer";
+        return "unresponsive";
     if (h->errors > 0)
-        return h->rcode == DNS_REFUSED ? "refuses" : "fails";
-    return h->rtt_us > 0 ? "answers" : "was not asked yet";
+        return h->rcode == DNS_REFUSED ? "refusing" : "failing";
+    return h->rtt_us > 0 ? "up" : "unknown";
 }
 
 static char *text_of(const struct forward_server *server, char out[LISTEN_TEXT_MAX])
@@ -83,7 +83,7 @@ static void log_failing(const struct forwarding *f, uint32_t servers)
         struct forward_health h = health(f, i);
         buf_printf(&why, "%s%s %s", why.len > 0 ? ", " : "", text_of(&f->options.table.servers[i], text), state_of(&h));
     }
-    log_event(LOG_LEVEL_WARN, "upstreams_failing", "why", buf_cstr(&why), "now",
+    log_event(LOG_LEVEL_WARN, "upstreams_failing", "reason", buf_cstr(&why), "impact",
               "names outside the domains are not answered", NULL);
     buf_fini(&why);
 }

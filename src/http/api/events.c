@@ -96,11 +96,11 @@ static void write_guard(struct events *v, const struct http_server *server, stru
     if ((v->service[0] != '\0' && strcmp(label_fold(service, folded), v->service) != 0) ||
         !http_may(v->call, RIGHT_READ, service))
         return;
-    buf_puts(out, "event: guard\ndata: ");
+    buf_puts(out, "event: protection\ndata: ");
     struct json j = json_begin(out, false);
     json_open(&j, NULL, '{');
     json_text(&j, "service", service);
-    json_bool(&j, "guarded", s != NULL && s->is_guarded);
+    json_bool(&j, "protected", s != NULL && s->is_guarded);
     write_counts(&j, s);
     end_event(&j);
 }

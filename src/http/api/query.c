@@ -154,7 +154,7 @@ static const char *meaning(const char *rcode)
 
 static void write_why(struct json *j, const struct query *q, const struct publish_whose *whose, const char *rcode)
 {
-    json_open(j, "why", '[');
+    json_open(j, "explanation", '[');
     say_at_address(j, whose);
     if (whose->service != NULL)
         say_whose(j, *whose);

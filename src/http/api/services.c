@@ -40,7 +40,7 @@ static void service_members(struct json *j, const char *name, const struct servi
     json_uint(j, "served", s != NULL ? service_in_answers(s) : 0);
     own_states(j, s);
     json_uint(j, "revision", s != NULL ? s->revision : 0);
-    json_uint(j, "guard_ms", s != NULL ? until_ms(now_ms, service_guard_end_ms(s)) : 0);
+    json_uint(j, "protection_ms", s != NULL ? until_ms(now_ms, service_guard_end_ms(s)) : 0);
 }
 
 static void list_service(struct http_call *call, struct json *j, struct service *s)
@@ -93,9 +93,9 @@ static void write_lease_end(struct json *j, const struct instance *i, uint64_t n
     uint64_t left_ms = until_ms(now_ms, i->deadline_ms);
     json_text(j, "owner", i->owner != NULL ? i->owner->name : NULL);
     if (i->deadline_ms == UINT64_MAX)
-        json_text(j, "left_ms", NULL);
+        json_text(j, "remaining_ms", NULL);
     else
-        json_uint(j, "left_ms", left_ms < i->desc->lease_ms ? left_ms : i->desc->lease_ms);
+        json_uint(j, "remaining_ms", left_ms < i->desc->lease_ms ? left_ms : i->desc->lease_ms);
 }
 
 /* What the name of its host stands for, and why that is not known, or may be no longer true. */
@@ -120,7 +120,7 @@ static void write_instance(struct json *j, const struct core_parts *parts, const
     json_text(j, "state", instance_state_name(i->state));
     json_bool(j, "served", instance_is_served(i));
     json_bool(j, "draining", i->is_draining);
-    json_uint(j, "state_left_ms", until_ms(now_ms, instance_state_end_ms(i)));
+    json_uint(j, "state_remaining_ms", until_ms(now_ms, instance_state_end_ms(i)));
     json_uint(j, "lease_ms", i->desc->lease_ms);
     write_lease_end(j, i, now_ms);
     json_uint(j, "registered_ms", now_ms > i->registered_ms ? now_ms - i->registered_ms : 0);

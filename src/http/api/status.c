@@ -39,7 +39,7 @@ enum http_outcome own_server(struct http_call *call)
     json_open(&j, NULL, '{');
     json_text(&j, "node", s->node);
     json_text(&j, "version", s->version);
-    json_text(&j, "unready", why);
+    json_text(&j, "not_ready_reason", why);
     json_bool(&j, "tokens", s->tokens != NULL);
     json_uint(&j, "time_us", s->time->wall_us);
     json_open(&j, "domains", '[');

@@ -67,7 +67,7 @@ function check_line(c) {
 
 function draw_lease(row) {
   const i = row.instance
-  const left = i.left_ms === null ? null : Math.max(0, i.left_ms - (performance.now() - read_at))
+  const left = i.remaining_ms === null ? null : Math.max(0, i.remaining_ms - (performance.now() - read_at))
   const meter = row.lease.lastElementChild
   meter.hidden = left === null
   setText(row.lease.firstElementChild, left !== null ? duration(left) : i.file ? "from a file" : i.owner && i.lease_ms ? `kept by ${i.owner}` : "permanent")
@@ -132,7 +132,7 @@ function draw() {
   section.dataset.state = health(service)
   setText(title, service.name)
   const counts = `${number(service.served)} of ${plural(service.registered, "instance")} answering`
-  setText(sum, service.registered === 0 ? "No instance is registered." : counts + (service.guard_ms ? ", guarded: too few are well" : ""))
+  setText(sum, service.registered === 0 ? "No instance is registered." : counts + (service.protection_ms ? ", guarded: too few are well" : ""))
   spills.replaceChildren(...service.regions.map(spill_line).filter(Boolean))
   search.hidden = service.instances.length < 8
   setText(more, found.length > SHOWN_MAX ? `${number(found.length - SHOWN_MAX)} more: search for them.` : "")
@@ -175,6 +175,6 @@ export function open(wanted) {
 setInterval(() => {
   if (document.hidden || !service) return
   for (const row of rows.values()) draw_lease(row)
-  const is_leased = service.instances.some((i) => i.left_ms !== null)
+  const is_leased = service.instances.some((i) => i.remaining_ms !== null)
   if (is_leased && performance.now() - read_at > RENEWED_MS * (1 + service.instances.length / 200)) refresh()
 }, 500)

@@ -107,13 +107,13 @@ async function run() {
     let wait_ms = RETRY_MS
     try {
       const server = await get("/v1/server")
-      setText($("node"), `${server.node}${server.unready ? `: ${server.unready}` : ""}`)
+      setText($("node"), `${server.node}${server.not_ready_reason ? `: ${server.not_ready_reason}` : ""}`)
       query.set_domain(server.domains[0] ?? "")
       const revision = await load()
       await follow(revision, CHANGES_MAX, stop.signal, (type, data) => {
         if (type === "reset") stop.abort()
         else if (type === "change") on_change(data, data.revision > revision)
-        else if (type === "guard") on_guard(data)
+        else if (type === "protection") on_guard(data)
         else if (type === "live") set_link("passing", "live")
       })
     } catch (error) {

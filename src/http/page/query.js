@@ -36,7 +36,7 @@ async function run() {
     box.replaceChildren(
       h("p", {class: "verdict", "data-state": state}, h("b", {}, a.answers > 0 || a.status !== "NOERROR" ? a.status : "NODATA"),
         h("button", {type: "button", onclick: close, "aria-label": "Close the answer"}, "Close")),
-      h("ul", {}, ...a.why.map((w) => h("li", {}, w))),
+      h("ul", {}, ...a.explanation.map((w) => h("li", {}, w))),
       ...messages(a.text).filter(Boolean))
   } catch (error) {
     box.replaceChildren(h("p", {class: "verdict", "data-state": "critical"}, error.message))

@@ -51,10 +51,10 @@ static void on_sent(void *arg, const struct notifier_result *r)
     bool is_news = notify_sent(n->notify, r->notifier, r->message, &o, n->env->time);
     if (r->code == 0) {
         log_event(r->remedy[0] != '\0' ? LOG_LEVEL_WARN : LOG_LEVEL_INFO, "notified", "notifier", r->notifier,
-                  "message", notify_message_id(&(struct notify_message){.id = r->message}, id), "to", r->why, "ms",
-                  LOG_NUM(r->took_ms), NULL);
+                  "message", notify_message_id(&(struct notify_message){.id = r->message}, id), "to", r->why,
+                  "duration_ms", LOG_NUM(r->took_ms), NULL);
     } else if (is_news) {
-        log_event(LOG_LEVEL_WARN, "notify_failed", "notifier", r->notifier, "why", r->why, "now",
+        log_event(LOG_LEVEL_WARN, "notify_failed", "notifier", r->notifier, "reason", r->why, "impact",
                   "it is tried again until it is told", NULL);
     }
     turn_wake(n->env->turn);
@@ -95,7 +95,7 @@ static void restore_state(struct alerting *n, bool is_leader)
     if (rc == 0)
         rc = n->env->store_vtable->kept(n->env->store, gather, &all, &e);
     if (rc != 0) {
-        log_event(LOG_LEVEL_WARN, "notices_lost", "why", e.text[0] != '\0' ? e.text : err_meaning(rc), "now",
+        log_event(LOG_LEVEL_WARN, "alert_state_lost", "reason", e.text[0] != '\0' ? e.text : err_meaning(rc), "impact",
                   "what was told before may be told again", NULL);
     }
     apply_state(n, &all, is_leader);

@@ -124,9 +124,9 @@ char **notifier_env(const struct notify_message *m)
         exec_env_put(&e, "ROLLCALL_EVENT", "", notice_kind_name(n->kind));
         exec_env_put(&e, "ROLLCALL_SERVICE", "", n->service != NULL ? n->service : "");
         exec_env_put(&e, "ROLLCALL_ID", "", n->subject != NULL ? n->subject : "");
-        exec_env_put(&e, "ROLLCALL_WHY", "", n->why);
+        exec_env_put(&e, "ROLLCALL_REASON", "", n->why);
         if (notice_lasted(n, &lasted_ms))
-            exec_env_put_number(&e, "ROLLCALL_LASTED_MS", "", lasted_ms);
+            exec_env_put_number(&e, "ROLLCALL_DURATION_MS", "", lasted_ms);
     }
     return exec_env_finish(&e);
 }

@@ -244,7 +244,7 @@ static void log_auth_failure(struct conn *c)
     if (now_ms < control->auth_quiet_until_ms)
         return;
     control->auth_quiet_until_ms = now_ms + AUTH_QUIET_MS;
-    log_event(LOG_LEVEL_WARN, "auth_failed", "client", conn_peer(c, peer), "so_far",
+    log_event(LOG_LEVEL_WARN, "auth_failed", "client", conn_peer(c, peer), "count",
               LOG_NUM((long long)control->counts.auth_failures), NULL);
 }
 

@@ -44,7 +44,7 @@ static void check_name(struct region_log *s, const char *service, const char *id
     }
     if (note(s, name)) {
         const char *meant = nearest_best(&near);
-        log_event(LOG_LEVEL_WARN, "region_unknown", "region", name, "service", service, "id", id, "why", so,
+        log_event(LOG_LEVEL_WARN, "region_unknown", "region", name, "service", service, "id", id, "reason", so,
                   meant != NULL ? "did_you_mean" : NULL, meant, NULL);
     }
 }
@@ -108,10 +108,10 @@ static void on_spillover(void *self, const struct service *service, size_t regio
     buf_init(&shares, 0);
     write_shares(s, region, now, &shares);
     bool begins = publish_is_spilling(service, region);
-    log_event(LOG_LEVEL_WARN, begins ? "spill_began" : "spill_ended", "service", service->name, "region",
+    log_event(LOG_LEVEL_WARN, begins ? "spillover_started" : "spillover_ended", "service", service->name, "region",
               publish_region_name(s->env->publisher, region), "served", LOG_NUM(now->served[region]), "registered",
               LOG_NUM(now->present[region]), "expected", LOG_NUM(now->expected[region]), "answered_by",
-              buf_cstr(&shares), "why", why(now, region, begins), NULL);
+              buf_cstr(&shares), "reason", why(now, region, begins), NULL);
     buf_fini(&shares);
 }
 

@@ -239,9 +239,9 @@ static void tell_log(const struct resolver *r, const char *name, const char *why
     if (turn == HOST_IS_WELL_AGAIN)
         log_event(LOG_LEVEL_INFO, "host_resolved", "name", name, NULL);
     else
-        log_event(LOG_LEVEL_WARN, "host_unresolved", "name", name, "why", why, NULL);
+        log_event(LOG_LEVEL_WARN, "host_unresolved", "name", name, "reason", why, NULL);
     if (turn == HOST_BEGINS_TO_FAIL && n.failing == TOLD_MAX)
-        log_event(LOG_LEVEL_WARN, "hosts_unresolved", "why", "many names fail: further ones are not told", NULL);
+        log_event(LOG_LEVEL_WARN, "hosts_unresolved", "reason", "many names fail: further ones are not told", NULL);
 }
 
 static void give(struct resolver *r)

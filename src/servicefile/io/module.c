@@ -44,7 +44,7 @@ static void wrong(struct services *v, const char *text, const char *now)
     if (v->tell != NULL)
         v->tell(text);
     else
-        log_event(LOG_LEVEL_ERROR, "service_file", "why", text, "now", now, NULL);
+        log_event(LOG_LEVEL_ERROR, "service_file", "reason", text, "impact", now, NULL);
 }
 
 static void wrong_file(struct services *v, const char *name, const char *text)
@@ -54,7 +54,7 @@ static void wrong_file(struct services *v, const char *name, const char *text)
 
 static void log_file(const char *what, const char *name, size_t n)
 {
-    log_event(LOG_LEVEL_INFO, "service_file", "file", name, "is", what, "instances", LOG_NUM((long long)n), NULL);
+    log_event(LOG_LEVEL_INFO, "service_file", "file", name, "status", what, "instances", LOG_NUM((long long)n), NULL);
 }
 
 /* Each is a line. Uses the buffer up. */
@@ -150,7 +150,7 @@ static bool has_name(void *arg, const char *name)
 
 static void on_gone(void *arg, const char *name)
 {
-    log_file("gone", name, 0);
+    log_file("removed", name, 0);
 }
 
 /* No folder is as good as an empty one, but worth a word, and a loud one when it was there before. */
@@ -158,7 +158,7 @@ static void tell_folder(struct services *v, bool is_there, bool is_forced)
 {
     const char *path = v->env->config->registry.services_dir;
     if (path != NULL && !is_there && (v->has_folder || is_forced)) {
-        log_event(v->has_folder ? LOG_LEVEL_WARN : LOG_LEVEL_INFO, "services_dir", "path", path, "why",
+        log_event(v->has_folder ? LOG_LEVEL_WARN : LOG_LEVEL_INFO, "services_dir", "path", path, "reason",
                   "there is no such folder, so it has no files", NULL);
     }
     v->has_folder = is_there;
@@ -229,7 +229,7 @@ static void rescan(struct services *v, bool is_forced)
 {
     services_watch_set(v->watch, v->env->config->registry.services_dir);
     if (read_and_apply(v, is_forced) == ERR_NOMEM) {
-        log_event(LOG_LEVEL_ERROR, "service_file", "why", "out of memory", "now", "it is tried again soon", NULL);
+        log_event(LOG_LEVEL_ERROR, "service_file", "reason", "out of memory", "impact", "it is tried again soon", NULL);
         services_watch_again(v->watch);
     }
 }

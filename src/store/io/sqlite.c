@@ -131,7 +131,7 @@ static void tell(struct sqlite_store *s, int rc, const struct err *e)
     (void)snprintf(s->status.failing, sizeof(s->status.failing), "%s", rc == 0 ? "" : e->text);
     pthread_mutex_unlock(&s->lock);
     if (rc != 0 && !was_failing)
-        log_event(LOG_LEVEL_ERROR, "store_failing", "why", e->text, "now",
+        log_event(LOG_LEVEL_ERROR, "store_failing", "reason", e->text, "impact",
                   "registrations and other changes are refused until it can be written again; all else goes on", NULL);
     else if (rc == 0 && was_failing)
         log_event(LOG_LEVEL_WARN, "store_recovered", "path", s->path, NULL);
@@ -431,7 +431,7 @@ static bool hangs(struct sqlite_store *s)
     bool is_so = s->busy_ms != 0 && clock_mono_ms() - s->busy_ms >= HANG_MS;
     if (is_so && s->status.failing[0] == '\0') {
         (void)snprintf(s->status.failing, sizeof(s->status.failing), "%s: the disk does not answer", s->path);
-        log_event(LOG_LEVEL_ERROR, "store_failing", "why", s->status.failing, "now",
+        log_event(LOG_LEVEL_ERROR, "store_failing", "reason", s->status.failing, "impact",
                   "registrations and other changes wait for it; leases end and checks count all the same", NULL);
     }
     return is_so;

@@ -130,7 +130,7 @@ class Cluster:
         if store != "etcd":
             return {"store.type": store}
         return {"store.type": "etcd", "etcd.endpoints": self.endpoints(host), "etcd.node": f"node{host.number}",
-                "etcd.session": f"{TIMING.session_s}s", "etcd.freshness": f"{TIMING.freshness_s}s"}
+                "etcd.session": f"{TIMING.session_s}s", "etcd.max_staleness": f"{TIMING.freshness_s}s"}
 
     def start(self):
         if self.etcd is not None:

@@ -62,7 +62,7 @@ def test_a_change_in_between_keeps_the_position(server):
     assert set(seen.values()) == {10}
 
 
-@pytest.mark.parametrize("mode,count", [("one", 1), ("all", 20), ("few", 8)])
+@pytest.mark.parametrize("mode,count", [("one", 1), ("all", 20), ("subset", 8)])
 def test_answer_modes(server, mode, count):
     s = server(config=f"[service web]\nanswer = {mode}\n")
     for i in range(20):

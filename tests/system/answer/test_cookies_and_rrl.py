@@ -166,10 +166,10 @@ def flood(s):
 
 def test_a_flood_gets_few_and_short_answers(strict):
     with flood(strict):
-        wait_until(lambda: counter(strict, "limited") > 100)
-    wait_until(lambda: counter(strict, "truncated") == counter(strict, "limited"), what="the last one is answered")
+        wait_until(lambda: counter(strict, "rate_limited") > 100)
+    wait_until(lambda: counter(strict, "truncated") == counter(strict, "rate_limited"), what="the last one is answered")
     with urllib.request.urlopen(f"http://{strict.http}/metrics") as page:
-        assert int(re.search(r"^rollcall_dns_limited_total (\d+)$", page.read().decode(), re.M).group(1)) > 100
+        assert int(re.search(r"^rollcall_dns_rate_limited_total (\d+)$", page.read().decode(), re.M).group(1)) > 100
 
 
 def test_dig_gets_its_answer_during_a_flood(strict):
@@ -204,7 +204,7 @@ def test_who_comes_by_tcp_is_not_limited(strict):
 def test_neighbours_are_not_limited(server):
     s = server(options={"dns.rate_limit": 1, "server.workers": 1})
     s.call("REGISTER", "web", "10.0.0.1", 80)
-    assert all(s.ask(NAME) == ["10.0.0.1"] for _ in range(100)) and counter(s, "limited") == 0
+    assert all(s.ask(NAME) == ["10.0.0.1"] for _ in range(100)) and counter(s, "rate_limited") == 0
 
 
 # ── who comes from far away ──

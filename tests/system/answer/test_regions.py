@@ -13,7 +13,7 @@ from waiting import wait_until
 REGIONS = """
 [region eu]
 subnets = 127.1.0.0/16, 10.1.0.0/16
-near = us
+fallback = us
 [region us]
 subnets = 127.2.0.0/16, 10.2.0.0/16
 [region ap]
@@ -97,9 +97,9 @@ def test_people_see_who_spills_over(world):
     world.call("REPORT", "web", "eu1", "CRITICAL", "no disk")
     ask(world, EU)
     assert re.search(r"\seu spills over$", world.cli("ls").stdout, re.M)
-    assert json.loads(world.cli("ls", "--json").stdout)[0]["spilling"] == ["eu"]
+    assert json.loads(world.cli("ls", "--json").stdout)[0]["spillover"] == ["eu"]
     assert re.search(r"^eu +0 +1 +1 +us \d+%, ap \d+%$", world.cli("ls", "web").stdout, re.M)
-    assert 'region_spilling_services{region="eu"} 1\n' in ask_http(world, "GET", "/metrics")[2]
+    assert 'region_spillover_services{region="eu"} 1\n' in ask_http(world, "GET", "/metrics")[2]
 
 
 def test_a_region_that_nobody_knows(world):

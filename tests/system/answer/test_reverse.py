@@ -55,7 +55,7 @@ def test_the_query_box_says_the_same(server):
         told = json.load(reply)
     line = s.dns.dig("-x", "10.0.0.5", "+noall", "+answer").split()
     assert line in [shown.split() for shown in told["text"].splitlines()]
-    assert told["why"] == ["The instance a of web is registered at this address."]
+    assert told["explanation"] == ["The instance a of web is registered at this address."]
 
 
 def test_the_c_library_finds_the_name(server, tmp_path):

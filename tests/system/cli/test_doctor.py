@@ -48,8 +48,8 @@ def root():
 def findings(host, folder, *args):
     """What is not ok: {check: (state, what)}. The exit status fits."""
     status, found = host.doctor("--root", folder, *args)
-    assert status == any(f["state"] == "wrong" for f in found), found
-    return {f["check"]: (f["state"], f["what"]) for f in found if f["state"] != "ok"}
+    assert status == any(f["state"] == "error" for f in found), found
+    return {f["check"]: (f["state"], f["message"]) for f in found if f["state"] != "ok"}
 
 
 def listen(path):
@@ -66,11 +66,11 @@ def test_nothing_is_wrong(host, root):
 
 
 @pytest.mark.parametrize("resolv, state, what", [
-    (f"nameserver {WORLD}\n", "wrong", f"the name server {WORLD} does not know service.local: NXDOMAIN"),
+    (f"nameserver {WORLD}\n", "error", f"the name server {WORLD} does not know service.local: NXDOMAIN"),
     (f"nameserver 127.0.0.1\nnameserver {WORLD}\n", "warning",
      f"the name server {WORLD} does not know service.local (NXDOMAIN), and some programs ask all at once"),
-    ("nameserver 127.0.0.8\n", "wrong", "the name server 127.0.0.8 does not know service.local: Connection refused"),
-    ("nameserver 127.0.0.1:5300\n", "wrong",
+    ("nameserver 127.0.0.8\n", "error", "the name server 127.0.0.8 does not know service.local: Connection refused"),
+    ("nameserver 127.0.0.1:5300\n", "error",
      "`nameserver 127.0.0.1:5300` is passed over: it should be an address, without a port"),
     (RESOLV + "options edns0 ndots:5\n", "warning",
      "ndots:5: names of services are first asked for with each domain of `search` behind them"),
@@ -80,8 +80,8 @@ def test_resolv_conf(host, root, resolv, state, what):
 
 
 @pytest.mark.parametrize("line, state, what", [
-    ("files", "wrong", "the line `hosts:` has no `dns`: programs never ask a name server"),
-    ("files mdns4 [NOTFOUND=return] dns", "wrong", f"`mdns4` decides about {SERVICE}, and DNS is not asked"),
+    ("files", "error", "the line `hosts:` has no `dns`: programs never ask a name server"),
+    ("files mdns4 [NOTFOUND=return] dns", "error", f"`mdns4` decides about {SERVICE}, and DNS is not asked"),
     ("files mdns4 dns", "warning", "`mdns4` asks the neighbours for names under .local first, and waits for them"),
 ])
 def test_nsswitch_conf(host, root, line, state, what):
@@ -95,13 +95,13 @@ def test_systemd_resolved_decides_behind_the_back_of_resolv_conf(host, root):
         assert findings(host, folder)["nsswitch"][0] == "warning"  # it has no stub that could be asked
         with host, Upstream(world, "127.0.0.53", 53):
             state, what = findings(host, folder)["nsswitch"]
-    assert state == "wrong" and "systemd-resolved decides whatever resolv.conf says" in what
+    assert state == "error" and "systemd-resolved decides whatever resolv.conf says" in what
 
 
 def test_an_old_entry_in_hosts(host, root):
     folder = root(hosts=f"127.0.0.1 localhost\n10.0.0.1 old {SERVICE.upper()} # since 2019\n")
     assert findings(host,
-                    folder) == {"hosts": ("wrong", f"/etc/hosts says that {SERVICE} is 10.0.0.1, and DNS is not asked")}
+                    folder) == {"hosts": ("error", f"/etc/hosts says that {SERVICE} is 10.0.0.1, and DNS is not asked")}
     assert "hosts" not in findings(host, folder, "other")
 
 
@@ -118,8 +118,8 @@ def test_the_only_name_server_does_not_forward(host, root, server):
     status, found = host.doctor("--root", root(resolv="nameserver 127.0.0.7\n"),
                                 "-s", f"127.0.0.1:{other.registry_port}")
     assert status == 1
-    wrong = next(f for f in found if f["state"] == "wrong")
-    assert wrong["check"] == "outside" and "REFUSED, EDE 20" in wrong["what"] \
+    wrong = next(f for f in found if f["state"] == "error")
+    assert wrong["check"] == "forwarding" and "REFUSED, EDE 20" in wrong["message"] \
         and "\n[forward]\nupstreams = " in wrong["lines"]
 
 
@@ -127,7 +127,7 @@ def test_the_root_is_unknown_in_a_closed_network(host, root, server):
     with host, Upstream(failed("REFUSED"), "127.0.0.10", 53):
         other = server(dns="127.0.0.11:53", options={"forward.upstreams": "127.0.0.10"})
         found = findings(host, root(resolv="nameserver 127.0.0.11\n"), "-s", f"127.0.0.1:{other.registry_port}")
-    state, what = found.pop("outside")
+    state, what = found.pop("forwarding")
     assert found == {} and state == "warning" and what.endswith("for the name servers of the root, this came: REFUSED")
 
 
@@ -148,14 +148,14 @@ def test_the_server_keeps_its_upstreams(host, root, server):
     other.wait_log("event=reloaded")
     root(resolv=then["lines"])
     status, found = host.doctor(*args)
-    assert status == 0 and texts(found, "outside") == ["rollcalld forwards all other names"]
+    assert status == 0 and texts(found, "forwarding") == ["rollcalld forwards all other names"]
 
 
 # ── the server ──
 
 
 def texts(found, check):
-    return [f["what"] for f in found if f["check"] == check]
+    return [f["message"] for f in found if f["check"] == check]
 
 
 def test_there_is_no_server(host, root):
@@ -166,7 +166,7 @@ def test_there_is_no_server(host, root):
     found = json.loads(done.stdout)
     assert done.returncode == 1
     assert [f["check"] for f in found] == ["server", "nsswitch"]
-    assert found[0]["what"] == "cannot reach rollcalld at 127.0.0.1:1: Connection refused"
+    assert found[0]["message"] == "cannot reach rollcalld at 127.0.0.1:1: Connection refused"
     assert found[0]["command"].startswith("systemctl start rollcalld")
 
 
@@ -176,7 +176,7 @@ def test_the_server_is_found_by_its_dns(host):
     status, found = host.doctor("-s", "127.0.0.1:1", "web")
     assert status == 0, found
     assert found[0]["state"] == "warning" \
-        and found[0]["what"].endswith("Connection refused; but one answers DNS on 127.0.0.1")
+        and found[0]["message"].endswith("Connection refused; but one answers DNS on 127.0.0.1")
     assert texts(found, "lookup") == [f"programs find {SERVICE}: {SERVICE_ADDRESS}",
                                       f"programs find web: {SERVICE_ADDRESS}"]
 
@@ -195,7 +195,7 @@ def test_a_wrong_address(host, root, address, what):
     """What would be compared with the server's answers is left out."""
     status, found = host.doctor("--root", root(), "--dns", address)
     assert status == 1
-    assert [f["check"] for f in found] == ["dns", "nsswitch"] and found[0]["what"] == what
+    assert [f["check"] for f in found] == ["dns", "nsswitch"] and found[0]["message"] == what
 
 
 @pytest.mark.parametrize("registry", [WORLD, "127.0.0.5"])
@@ -203,7 +203,7 @@ def test_it_answers_on_another_loopback_address_only(host, root, server, registr
     with host:
         far = server(dns="127.0.0.5:53", registry=f"{registry}:0", options={"registry.insecure": "yes"})
     status, found = host.doctor("--root", root(), "-s", f"{registry}:{far.registry_port}")
-    assert status == 0 and "127.0.0.5:53" in found[0]["what"], found  # this host is the server's own
+    assert status == 0 and "127.0.0.5:53" in found[0]["message"], found  # this host is the server's own
 
 
 def test_resolv_conf_knows_no_ports(host, root, server):
@@ -212,7 +212,7 @@ def test_resolv_conf_knows_no_ports(host, root, server):
     status, found = host.doctor("--root", root(resolv="nameserver 127.0.0.9\n"),
                                 "-s", f"127.0.0.1:{other.registry_port}")
     assert status == 1
-    wrong = next(f for f in found if f["state"] == "wrong")
+    wrong = next(f for f in found if f["state"] == "error")
     assert wrong["lines"] == "[dns]\nlisten = 127.0.0.9:5300, 127.0.0.9:53\n"
     assert f"(default: {wrong['file']}, if it is there)" in " ".join(host.output(other.program, "--help").split())
 
@@ -221,13 +221,13 @@ def test_a_server_for_trying_reads_a_file_if_it_is_told_to(host, root, server):
     with host:
         other = server(dns="127.0.0.9:5300")
     _, found = host.doctor("--root", root(resolv="nameserver 127.0.0.9\n"), "-s", f"127.0.0.1:{other.registry_port}")
-    wrong = next(f for f in found if f["state"] == "wrong")
+    wrong = next(f for f in found if f["state"] == "error")
     assert (wrong["file"], wrong["command"]) == ("rollcalld.conf", "rollcalld --dev --config rollcalld.conf")
 
 
 @pytest.mark.parametrize("section, check, lines", [
     ("dns", "dns", "[dns]\nallow = 127.0.0.1\n"),
-    ("forward", "outside", "[forward]\nallow = local, 127.0.0.1\n"),
+    ("forward", "forwarding", "[forward]\nallow = local, 127.0.0.1\n"),
 ])
 def test_this_host_may_not_ask(host, root, server, section, check, lines):
     with host:
@@ -236,7 +236,7 @@ def test_this_host_may_not_ask(host, root, server, section, check, lines):
     status, found = host.doctor("--root", root(resolv="nameserver 127.0.0.8\n"),
                                 "-s", f"127.0.0.1:{other.registry_port}")
     assert status == 1
-    wrong = next(f for f in found if f["state"] == "wrong")
+    wrong = next(f for f in found if f["state"] == "error")
     assert wrong["check"] == check and wrong["lines"].endswith(lines) \
         and wrong["command"] == "systemctl reload rollcalld"
     assert wrong["file"] == other.path("rollcalld.conf")
@@ -251,13 +251,13 @@ def test_etcd_is_gone(cluster, server, root):
         done = node.cli("doctor", "--json", "--root", root(), check=False)
         return {f["check"]: f for f in reversed(json.loads(done.stdout))}
 
-    assert doctor(c[0])["etcd"]["what"] == "etcd answers" and "etcd" not in doctor(alone)
+    assert doctor(c[0])["etcd"]["message"] == "etcd answers" and "etcd" not in doctor(alone)
     c.etcd.stop()
-    wait_until(lambda: alone.call("INFO", "import")["import_waits"], what="the server that is alone notices")
-    assert "services that others write to etcd stay as they were: " in doctor(alone)["etcd"]["what"]
+    wait_until(lambda: alone.call("INFO", "import")["import_stalled"], what="the server that is alone notices")
+    assert "services that others write to etcd stay as they were: " in doctor(alone)["etcd"]["message"]
     wait_until(lambda: c[0].call("INFO", "cluster")["fresh"] == 0, what="the node notices")
     found = doctor(c[0])
-    assert found["etcd"]["state"] == "wrong" and "systemctl start etcd" in found["etcd"]["advice"]
+    assert found["etcd"]["state"] == "error" and "systemctl start etcd" in found["etcd"]["advice"]
     assert found["dns"]["state"] == "ok"  # it answers what it knew
     c.etcd.start()
 
@@ -270,15 +270,15 @@ def test_a_service_that_is_not_there(host, name, command):
     host.write("resolv.conf", RESOLV)
     status, found = host.doctor(name)
     assert status == 1
-    assert found[-1] == {"check": "lookup", "state": "wrong", "command": command,
-                         "what": f"the server itself has no address for {name}.service.local: NXDOMAIN"}
+    assert found[-1] == {"check": "lookup", "state": "error", "command": command,
+                         "message": f"the server itself has no address for {name}.service.local: NXDOMAIN"}
 
 
 def test_a_service_without_a_served_instance(host):
     host.server.call("REGISTER", "sick", "10.77.0.98", 80, "TTL", 0)
     host.server.call("DRAIN", "sick", "10-77-0-98-80")
     _, found = host.doctor("sick")
-    assert found[-1]["what"] == "the server itself has no address for sick.service.local: 1 registered, 0 served"
+    assert found[-1]["message"] == "the server itself has no address for sick.service.local: 1 registered, 0 served"
 
 
 def test_names_as_dig_prints_them(host):
@@ -297,7 +297,7 @@ def test_a_wrong_command_line(host, args):
 def test_a_domain_that_the_server_does_not_have(host, root):
     status, found = host.doctor("--root", root(), "--domain", "foo.example")
     assert status == 1
-    assert " has the domain service.local and " in found[0]["what"]
+    assert " has the domain service.local and " in found[0]["message"]
     assert "does not have the domain foo.example: " in texts(found, "dns")[0]
 
 
@@ -307,7 +307,7 @@ def test_programs_are_told_something_else(host):
     status, found = host.doctor()
     host.write("hosts", "127.0.0.1 localhost\n")
     assert status == 1
-    assert found[-1]["what"] == f"programs are told that {SERVICE} is 10.0.0.1, which the server does not say"
+    assert found[-1]["message"] == f"programs are told that {SERVICE} is 10.0.0.1, which the server does not say"
 
 
 def test_programs_are_told_of_another_region(host, server):
@@ -339,7 +339,7 @@ def test_a_silent_name_server_keeps_nobody(host):
         host.write("resolv.conf", "nameserver 127.0.0.6\noptions timeout:15 attempts:2\n")
         status, found = host.doctor("--timeout", "500ms")
     assert status == 1
-    assert {f["check"]: f["what"] for f in found if f["state"] == "wrong"} == {
+    assert {f["check"]: f["message"] for f in found if f["state"] == "error"} == {
         "resolv.conf": "the name server 127.0.0.6 does not know service.local: no answer",
         "lookup": f"programs do not find {SERVICE}: no answer in time"}
 
@@ -350,7 +350,7 @@ def test_a_silent_name_server_keeps_nobody(host):
 def test_the_text_has_the_fix(host, root):
     done = host.output(host.server.client, "-s", f"127.0.0.1:{host.server.registry_port}", "doctor", "--root",
                        root(resolv=f"nameserver {WORLD}\n"))
-    assert f"""wrong    resolv.conf the name server {WORLD} does not know service.local: NXDOMAIN
+    assert f"""error    resolv.conf the name server {WORLD} does not know service.local: NXDOMAIN
          in /etc/resolv.conf:
 """ in done
     assert "\n             nameserver 127.0.0.1\n             search service.local\n" in done

@@ -42,7 +42,7 @@ def host(server, tmp_path):
 def advice(host):
     """The file that mends what is wrong with the name servers."""
     status, findings = host.doctor()
-    wrong = {f["check"]: f for f in findings if f["state"] == "wrong"}
+    wrong = {f["check"]: f for f in findings if f["state"] == "error"}
     assert status == 1 and set(wrong) == {"resolv.conf", "lookup"}, findings
     return wrong["resolv.conf"]
 
@@ -50,7 +50,7 @@ def advice(host):
 def assert_well(host):
     status, findings = host.doctor()
     assert status == 0 and {f["state"] for f in findings} == {"ok"}, findings
-    assert findings[-1]["what"] == f"programs find {SERVICE}: {SERVICE_ADDRESS}"
+    assert findings[-1]["message"] == f"programs find {SERVICE}: {SERVICE_ADDRESS}"
     assert host.finds(SERVICE) == [SERVICE_ADDRESS]
     assert host.finds(OUTSIDE) == [ADDRESS]
 

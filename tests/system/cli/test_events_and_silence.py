@@ -13,15 +13,15 @@ def test_events(server):
     assert s.cli("events").stdout == ""
     with CliProcess(s, "events", "--follow", "web") as follower:
         s.cli("report", "web", "a", "critical", "disk full")
-        follower.wait_line("  critical  empty     web")
+        follower.wait_line("  critical  service_down  web")
         s.cli("report", "web", "a", "passing")
-        follower.wait_line("  info      back      web  after ")
+        follower.wait_line("  info      service_up    web  after ")
         lines = s.cli("events").stdout.splitlines()
         assert lines == follower.lines()
-    assert re.fullmatch(r"\d{4}-\d\d-\d\d \d\d:\d\d:\d\d  warning   critical  web a  ttl 1h: disk full", lines[0])
+    assert re.fullmatch(r"\d{4}-\d\d-\d\d \d\d:\d\d:\d\d  warning   critical      web a  ttl 1h: disk full", lines[0])
     [last] = s.cli("events", "--count", "1", "--json", "web").stdout.splitlines()
     event = json.loads(last)
-    assert event["event"] == "back" and event["id"] is None and event["served"] == 1 and event["lasted_ms"] >= 0
+    assert event["event"] == "service_up" and event["id"] is None and event["served"] == 1 and event["duration_ms"] >= 0
     assert s.cli("events", "db").stdout == ""
 
 

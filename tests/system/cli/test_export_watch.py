@@ -187,9 +187,9 @@ def test_the_end_of_a_guard_is_noticed(server):
     with export(s, path, "--format", "hosts", "--timeout", "300ms", "--min-instances", "0") as p:
         p.wait_line("wrote")
         s.call("REPORT", "web", "10-0-0-1-80", "CRITICAL")
-        s.wait_log("event=guard_began")
-        assert "10.0.0.1" in read(path) or "event=guard_ended" in s.log()
-        s.wait_log("event=guard_ended")  # no instance changes with it
+        s.wait_log("event=protection_started")
+        assert "10.0.0.1" in read(path) or "event=protection_ended" in s.log()
+        s.wait_log("event=protection_ended")  # no instance changes with it
         wait_until(lambda: "10.0.0.1" not in read(path))
         assert p.terminate() == 0
 

@@ -46,7 +46,7 @@ def test_a_lease_is_renewed_at_any_node(cluster):
             and node.ask("web.service.local", "A") == ["10.0.0.1"]
 
     def figures():
-        return [(info(n)["cluster_writes"], info(n)["nodes_unanswered"]) for n in c]
+        return [(info(n)["cluster_writes"], info(n)["peer_requests_failed"]) for n in c]
 
     def is_kept():
         """a lease of three seconds is there after seven"""
@@ -57,7 +57,7 @@ def test_a_lease_is_renewed_at_any_node(cluster):
         return lasts(renews, 7) and figures() == before
 
     sometimes(is_kept)
-    assert info(c[1])["nodes_asked"] > 0
+    assert info(c[1])["peer_requests"] > 0
     c.wait_answer("web", [])
 
 
@@ -92,7 +92,7 @@ def test_a_node_that_stops_leaves_at_once(cluster):
     c[0].call("REGISTER", "web", "10.0.0.1", 80, "TTL", "1h")
     c.wait_answer("web", ["10.0.0.1"])
     c[0].stop()
-    wait_until(lambda: "left" in listed(c[1], "web")[0], what="the other node has taken over")
+    wait_until(lambda: "remaining" in listed(c[1], "web")[0], what="the other node has taken over")
 
 
 def test_a_restarted_node_finds_its_instances(cluster):
@@ -128,7 +128,7 @@ def test_renewals_even_the_shares_out(cluster):
 
 def test_without_etcd_names_are_answered(cluster):
     """Nothing is promised, nothing ends, and afterwards it goes on where it was."""
-    c = cluster(nodes=2, options={"etcd.stale": "3s"})
+    c = cluster(nodes=2, options={"etcd.stale_after": "3s"})
     c[0].call("REGISTER", "web", "10.0.0.1", 80, "TTL", "7s")
     c.wait_answer("web", ["10.0.0.1"])
     c.etcd.members[0].pause()
@@ -167,7 +167,7 @@ def test_a_start_waits_for_etcd(cluster):
     dns, registry = (f"127.0.0.1:{port}" for port in free_ports(2))
     late = c.add("late", start=False, dns=dns, registry=registry)
     late.launch()
-    late.wait_log("event=waiting")
+    late.wait_log("event=waiting_for_etcd")
     answer = DnsClient(dns).query("web.service.local", use_edns=0)
     assert answer.rcode() == 2 and [o.code for o in answer.options] == [14]
     with RespClient(("127.0.0.1", int(registry.split(":")[1]))) as client:
@@ -204,7 +204,7 @@ def test_status_and_ls_know_of_all(cluster):
     assert re.search(r"^10-0-0-1-80 .* \d+[hms]\w* .* n0$", shown, re.M), shown
     assert re.search(r"^10-0-0-1-80 +warning +ttl 1h +slow today$", shown, re.M), shown
     entry = json.loads(c[1].cli("--json", "ls", "web").stdout)[0]
-    assert entry["owner"] == "n0" and entry["left"] > 0
+    assert entry["owner"] == "n0" and entry["remaining"] > 0
     status = wait_until(lambda: members(c[1]), what="etcd is looked at")
     assert [m["version"].split(".")[0] for m in status["members"]] == ["3"] and status["warnings"] == []
     assert [(n["name"], n["live"], n["instances"]) for n in status["nodes"]] == [("n0", 1, 1), ("n1", 1, 0)]
@@ -275,7 +275,7 @@ def test_passwords_keep_nodes_not_apart(cluster):
     a.execute_command("REGISTER", "web", "10.0.0.1", 80)
     c.wait_answer("web", ["10.0.0.1"])
     assert b.execute_command("RENEW", "web", "10-0-0-1-80") == LEASE_S
-    assert b.info("cluster")["nodes_unanswered"] == 0
+    assert b.info("cluster")["peer_requests_failed"] == 0
     with pytest.raises(redis.AuthenticationError):
         c[1].redis().execute_command("RENEW", "web", "10-0-0-1-80")
 
@@ -295,7 +295,7 @@ def test_etcd_may_want_a_password(cluster):
     for node in c:
         os.chmod(node.path("password"), 0o600)
     wrong.launch()
-    assert "authentication failed" in wrong.wait_log("event=waiting")[0]
+    assert "authentication failed" in wrong.wait_log("event=waiting_for_etcd")[0]
     wrong.signal(signal.SIGTERM)
     assert wrong.process.wait(PATIENCE_S) == 0
     right.start()

@@ -174,7 +174,7 @@ def test_a_broken_file_changes_nothing(site, break_it):
     else:
         site.set("script disk", command="/bin/true", user="no-such-user")
     line = site.reload("event=reload_failed")
-    assert "why=" in line
+    assert "reason=" in line
     assert ttl(s, "web.service.local") == 5
     assert s.ask("www.service.local") == ["192.0.2.1"]
     site.options["dns"] = {"zone_file": site.zone_path, "ttl": "40s"}

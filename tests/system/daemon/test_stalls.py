@@ -138,8 +138,8 @@ def test_a_worker_that_stands_still(server):
             stop_between_polls(thread, client, askers)
             before = resident_kb(s.pid)
             writer.start()
-            wait_until(lambda: dns_info(client)["behind_ms"] > 0, 240, "the answers are behind")
-            s.wait_log("event=answers_behind")
+            wait_until(lambda: dns_info(client)["publish_stalled_ms"] > 0, 240, "the answers are behind")
+            s.wait_log("event=publish_stalled")
             replies = standing(lambda: writer.replies)
             late.send("REGISTER", "late", "10.9.9.9", 80)
             flood.socket.setblocking(False)
@@ -159,7 +159,7 @@ def test_a_worker_that_stands_still(server):
         wait_until(lambda: writer.replies > replies + 100, what="changes go on")
         writer.end()
         info = dns_info(client)
-        assert info["behind_ms"] == 0 and info["retired_bytes"] < 1024 * RETIRED_KB
+        assert info["publish_stalled_ms"] == 0 and info["retired_bytes"] < 1024 * RETIRED_KB
 
 
 def test_workers_that_sleep_hold_nothing(server):
@@ -211,5 +211,5 @@ def test_a_server_that_is_stopped_under_load(server):
         for thread in others:
             thread.join()
         writer.end()
-        assert dns_info(client)["behind_ms"] == 0
-    assert "event=expired" not in s.log() and "event=answers_behind" not in s.log()
+        assert dns_info(client)["publish_stalled_ms"] == 0
+    assert "event=expired" not in s.log() and "event=publish_stalled" not in s.log()

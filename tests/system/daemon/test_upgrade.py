@@ -69,7 +69,7 @@ def test_all_is_as_it_was(server, store):
     with pytest.raises(redis.ResponseError, match="is held for"):
         s.call("REGISTER", "web", "10.0.0.3", 80, "ID", "gone")
     assert s.redis().info("store")["registry_id"] == registry
-    assert [pairs(e)["event"] for e in events] == ["critical", "empty"] and s.call("EVENTS") == events
+    assert [pairs(e)["event"] for e in events] == ["critical", "service_down"] and s.call("EVENTS") == events
     assert [(pairs(x)["service"], pairs(x)["note"]) for x in s.call("SILENCE")] == [("db-*", "a move")]
     assert s.ask(NAME, "A") == ["10.0.0.1"]
 
@@ -80,7 +80,7 @@ def test_leases_go_on(server, store):
     s = server(options={"registry.session_grace": "1m", **STORES[store]}, **addresses())
 
     def left(id):
-        return instance(s, "web", id)["left"]
+        return instance(s, "web", id)["remaining"]
 
     with RespClient((s.registry_host, s.registry_port)) as client:
         client.call("REGISTER", "web", "10.0.0.1", 80, "ID", "mine", "TTL", "1h", "SESSION")

@@ -59,7 +59,7 @@ def test_it_ends_at_any_step(server, store):
         x = Successor(s)
         step(x)
         x.end()
-        s.wait_log("event=not_replaced", number + 1)
+        s.wait_log("event=upgrade_failed", number + 1)
         goes_on(s, before, number)
     before = ids(s, "web")
     s.replace()
@@ -79,7 +79,7 @@ def test_what_it_did_to_the_file_is_undone(server):
         assert db.execute("DELETE FROM instance").rowcount == 2
         assert db.execute("DELETE FROM hold").rowcount == 1
     x.end()
-    s.wait_log("event=not_replaced")
+    s.wait_log("event=upgrade_failed")
     s.restart()
     assert ids(s, "web") == {"a", "b"}
     with pytest.raises(redis.ResponseError, match="is held for"):
@@ -113,7 +113,7 @@ def test_a_node_takes_its_name_back(cluster):
     assert ids(twin, "web") == {"a"}
     twin.kill()
     x.end()
-    s.wait_log("event=not_replaced")
+    s.wait_log("event=upgrade_failed")
     wait_until(lambda: "UNAVAILABLE" not in s.cli("renew", "web", "a", check=False).stderr, what="it is a node again")
     goes_on(s, {"a"}, 0)
     c.wait_answer("web", ["10.0.0.1", "10.0.0.2"], nodes=[c[0], s])

@@ -50,7 +50,7 @@ def test_each_form_is_written_and_never_read(server):
 
 
 def test_who_leads_next_goes_on(cluster):
-    c = cluster(nodes=2, options={"etcd.export": "plain:/svc", "etcd.session": "2s", "etcd.freshness": "1s"})
+    c = cluster(nodes=2, options={"etcd.export": "plain:/svc", "etcd.session": "2s", "etcd.max_staleness": "1s"})
     c[0].call("REGISTER", "web", "10.0.0.1", "80", "ID", "a", "TTL", "10m")
     becomes(c.etcd, {"/svc/web/rollcall-a": "10.0.0.1:80"})
     leader = next(n for n in c.nodes if n.call("INFO", "export")["export_keys"] == 1)

@@ -63,7 +63,7 @@ def test_without_etcd_the_rest_is_served(server):
     s = server(options={"etcd.endpoints": "127.0.0.1:1", "etcd.import": IMPORT})
     s.call("REGISTER", "web", "10.0.0.1", "80")
     assert s.ask("web.service.local", "A") == ["10.0.0.1"]
-    s.wait_log("import_late")
+    s.wait_log("import_timeout")
     assert "event=imported" not in s.log()
 
 
@@ -145,9 +145,9 @@ def test_without_etcd_nobody_takes_the_place_of_who_has_it(importer, etcd):
                 s.wait_ready()
         finally:
             s.process = old
-        s.wait_log("event=not_replaced")
+        s.wait_log("event=upgrade_failed")
         log = s.log()
-        assert "event=expired" not in log and "id=b" not in log[:log.index("event=not_replaced")]
+        assert "event=expired" not in log and "id=b" not in log[:log.index("event=upgrade_failed")]
         wait_until(lambda: sorted(s.ask("web.service.local", "A")) == ["10.0.0.2", "10.0.0.3"],
                    what="what was missed to be found")
 

@@ -30,7 +30,7 @@ class Clusters:
         options = {"forward.allow": "192.0.2.1", "dns.failover": ",".join(f"dc{n + 1}.{DOMAIN}" for n in others)}
         for n in others:
             options[f"forward dc{n + 1}.{DOMAIN}.upstreams"] = f"127.0.0.1:{self.ports[n]}"
-            options[f"forward dc{n + 1}.{DOMAIN}.as"] = DOMAIN
+            options[f"forward dc{n + 1}.{DOMAIN}.remote_domain"] = DOMAIN
         return self.make(dns=f"127.0.0.1:{self.ports[i]}", options=options)
 
 
@@ -80,8 +80,8 @@ def test_a_query_over_http_says_who_is_asked(clusters):
     for name, status, reason in (("web", "NOERROR", "a1 is left out: it is draining."),
                                  ("nobody", "NXDOMAIN", "No instance is registered")):
         reply = json.loads(ask(dc1, "GET", f"/v1/query?name={name}.{DOMAIN}")[2])
-        assert (reply["status"], reply["answers"]) == (status, 0) and reason in " ".join(reply["why"])
-        assert reply["why"][-1] == "Other clusters are asked, and clients get what these have."
+        assert (reply["status"], reply["answers"]) == (status, 0) and reason in " ".join(reply["explanation"])
+        assert reply["explanation"][-1] == "Other clusters are asked, and clients get what these have."
     assert ask(dc1, "GET", f"/v1/query?name=web.dc2.{DOMAIN}")[::2] == (
         404, "this name is in the domain of another cluster, which answers it over DNS only")
 

@@ -78,7 +78,7 @@ def test_the_log_tells_when_no_upstream_helps(server):
         for i in range(8):
             assert s.dns.rcode(f"n{i}.example.org") in ("REFUSED", "SERVFAIL")
         wait_until(lambda: "upstreams_failing" in s.log())
-        assert f"{refusing.address} refuses, {dead.address} does not answer" in s.log()
+        assert f"{refusing.address} refusing, {dead.address} unresponsive" in s.log()
         refusing.behave = found
         assert s.ask(NAME) == [ADDRESS]
         wait_until(lambda: "upstreams_recovered" in s.log())
@@ -91,7 +91,7 @@ def test_an_upstream_that_asks_us_in_turn_is_noticed(server):
         u.behave = s.dns.exchange
         # a test that the machine is too busy for is repeated after half a minute
         wait_until(lambda: s.dns.rcode(next(names)) == "REFUSED", deadline=90)
-        assert "asks this server in turn" in str(s.call("INFO", "forward"))
+        assert "forwarding_loop" in str(s.call("INFO", "forward"))
 
 
 def test_names_of_ours_stay_here(server):
@@ -167,7 +167,7 @@ def test_a_client_that_goes_away_takes_its_questions_along(server):
             with s.dns.tcp() as tcp:
                 for k in range(20):
                     tcp.send(dns.message.make_query(f"n{k}.{i}.example", "A").to_wire())
-                wait_until(lambda i=i: counter(s, "questions") == 20 * (i + 1), what="the questions came")
+                wait_until(lambda i=i: counter(s, "forward_queries") == 20 * (i + 1), what="the questions came")
         wait_until(lambda: counter(s, "tcp_open", "dns") == 0, what="all are closed")
         u.behave = found
         assert s.ask(NAME) == [ADDRESS]
@@ -218,13 +218,13 @@ def test_a_thousand_clients_with_one_question_are_one_query(server):
             query = dns.message.make_query(NAME, "A")
             query.id = i
             sock.send(query.to_wire())
-        wait_until(lambda: counter(s, "questions") == 200, what="all have asked")
+        wait_until(lambda: counter(s, "forward_queries") == 200, what="all have asked")
         gate.set()
         for i, sock in enumerate(sockets):
             answer = dns.message.from_wire(sock.recv(4096))
             assert answer.id == i and answer.answer
             sock.close()
-        assert len(u.queries) == 1 and counter(s, "merged") == 199
+        assert len(u.queries) == 1 and counter(s, "coalesced") == 199
 
 
 def test_answers_of_others_are_never_believed(server):
@@ -247,7 +247,7 @@ def test_answers_of_others_are_never_believed(server):
         s = forwarding(server, u)
         for i in range(20):
             assert s.ask(f"n{i}.example") == [ADDRESS]
-        assert counter(s, "strays") > 50
+        assert counter(s, "unmatched_responses") > 50
 
 
 def test_a_flood_of_forged_answers_goes_nowhere(server):
@@ -263,7 +263,7 @@ def test_a_flood_of_forged_answers_goes_nowhere(server):
         s.call("REGISTER", "web", "10.0.0.1", 80)
         assert s.ask(NAME) == [ADDRESS]
         assert [transport for _, transport, _ in u.queries][:2] == ["udp", "tcp"]
-        assert counter(s, "suspected") >= 1
+        assert counter(s, "spoofing_suspected") >= 1
         assert s.ask("web.service.local") == ["10.0.0.1"]
 
 
@@ -330,7 +330,7 @@ def test_a_server_never_asks_itself(server):
     s = server(options={"forward.upstreams": "{folder}/resolv.conf"}, dns="127.0.0.63:53"
                if os.geteuid() == 0 else "127.0.0.1:0",
                files={"resolv.conf": "nameserver 127.0.0.63\n" if os.geteuid() == 0 else ""})
-    s.wait_log("event=forward_nobody")
+    s.wait_log("event=no_upstreams")
     assert s.dns.rcode(NAME) == "REFUSED" and s.ask("localhost") == ["127.0.0.1"]
 
 
@@ -353,7 +353,7 @@ def test_local_names_do_not_wait_for_dead_upstreams(server, dies):
                 assert s.ask("web.service.local") == ["10.0.0.1"]
                 took.append(time.monotonic() - begin)
             assert sorted(took)[len(took) // 2] < 0.3  # a busy machine may delay some
-        wait_until(lambda: sum(counter(s, name) for name in ("answered", "failed", "crowded")) == 10000,
+        wait_until(lambda: sum(counter(s, name) for name in ("answered", "failed", "overload_rejected")) == 10000,
                    what="each was told")
         assert (counter(s, "answered") > 0) == dies and counter(s, "failed") > 0
 

@@ -12,6 +12,7 @@ import pytest
 
 from http_client import ask, metrics
 from source_tree import source_path
+from tools import Tool
 from waiting import PATIENCE_S, wait_until
 
 
@@ -37,7 +38,7 @@ def test_metrics_count_what_happens(server):
         "rollcall_registrations_total": 3, "rollcall_ready": 1, "rollcall_clients": 1,
     }
     assert {name: found.get(name) for name in expected} == expected
-    assert found['rollcall_turn_seconds_bucket{le="+Inf"}'] == found["rollcall_turn_seconds_count"] > 0
+    assert found['rollcall_loop_iteration_duration_seconds_bucket{le="+Inf"}'] == found["rollcall_loop_iteration_duration_seconds_count"] > 0
     assert found["process_resident_memory_bytes"] > 1e6
     assert not any(name.startswith("rollcall_cluster") for name in found)
 
@@ -154,7 +155,7 @@ def test_a_query_over_http_is_answered_as_in_dns(server):
 
     def query(name, kind):
         reply = json.loads(ask(s, "GET", f"/v1/query?name={name}&type={kind}")[2])
-        return reply["status"], reply["answers"], reply["why"], reply["extended_error"]
+        return reply["status"], reply["answers"], reply["explanation"], reply["extended_error"]
     assert query("my-web.service.local", "A") == (
         "NOERROR", 0, ["1 instance of my_web, 0 of them in the answers.", "a is left out: it is starting.",
                        "So there is no record of this type."], "14 (1 starting)")
@@ -174,8 +175,21 @@ def test_the_dashboard_asks_for_what_there_is(server):
     json.loads(text)
     asked = set(re.findall(r"\b((?:rollcall|process)_\w+)", text))
     told = set(re.findall(r"# HELP (\w+)", ask(server(), "GET", "/metrics")[2]))
-    told |= {"rollcall_turn_seconds_bucket", "rollcall_cluster_age_seconds"}
+    told |= {"rollcall_loop_iteration_duration_seconds_bucket", "rollcall_cluster_staleness_seconds"}
     assert len(asked) > 20 and asked <= told, asked - told
+
+
+@pytest.mark.parametrize("mode", ["standalone", "cluster"])
+def test_promtool_accepts_the_metrics(server, cluster, mode):
+    """promtool checks only metrics that have samples, so the server needs a region and an upstream."""
+    promtool = Tool("promtool")
+    options = {"region eu.subnets": "10.0.0.0/8", "forward.upstreams": "127.0.0.1:9"}
+    s = server(options=options) if mode == "standalone" else cluster(nodes=1, options=options)[0]
+    text = ask(s, "GET", "/metrics")[2]
+    assert '{region="eu"}' in text and '{upstream="127.0.0.1:9"}' in text
+    assert ("rollcall_cluster_nodes" in text) == (mode == "cluster")
+    done = promtool.run("check", "metrics", input=text)
+    assert (done.returncode, done.stdout) == (0, "")
 
 
 def test_man_pages_list_everything_that_is_reported(server):

@@ -72,8 +72,8 @@ def test_a_stream_tells_of_the_end_of_a_guard(server):
     for stream in streams[:2]:
         assert brief(stream.next()) == ("change", "web", "a", "passing", "critical")
         counts = {"service": "web", "registered": 2, "states": {"passing": 1, "critical": 1}}
-        assert stream.next() == ("guard", {**counts, "guarded": True, "served": 2})
-        assert stream.next() == ("guard", {**counts, "guarded": False, "served": 1})
+        assert stream.next() == ("protection", {**counts, "protected": True, "served": 2})
+        assert stream.next() == ("protection", {**counts, "protected": False, "served": 1})
     s.call("REGISTER", "db", "10.0.0.5", 80, "ID", "d")
     assert brief(streams[2].next()) == ("change", "db", "d", "none", "passing")
 

@@ -80,14 +80,14 @@ def test_a_heartbeat_at_another_node_reaches_the_owner(cluster):
 
 
 def test_a_node_with_a_stale_view_is_not_ready(cluster):
-    c = cluster(nodes=2, options={"etcd.stale": "3s"})
+    c = cluster(nodes=2, options={"etcd.stale_after": "3s"})
     stream = EventStream(c[1])
     stream.until_live()
     register(c[0], Name="web", ID="w", Address="10.0.0.1")
     assert brief(stream.next()) == ("change", "web", "w", "none", "passing")
     assert ask(c[0], "GET", "/readyz")[0] == 200
     found = metrics(c[0])
-    assert found["rollcall_cluster_nodes"] == 2 and found["rollcall_cluster_age_seconds"] < 3
+    assert found["rollcall_cluster_nodes"] == 2 and found["rollcall_cluster_staleness_seconds"] < 3
     c.etcd.members[0].pause()
     wait_until(lambda: ask(c[0], "GET", "/readyz")[::2] == (503, "stale: etcd does not answer, or not in time\n"))
     assert ask(c[0], "GET", "/healthz")[0] == 200 and metrics(c[0])["rollcall_ready"] == 0

@@ -194,7 +194,7 @@ def test_a_browser_is_told_where_a_page_is_from(server, tmp_path):
 
 def test_a_name_that_a_stranger_may_own_reads_nothing(server, tmp_path):
     """A page of evil.example whose name leads here since it was loaded is of the same origin for the browser."""
-    s = server(options={"http.names": "example.com", "server.id": "node1.prod.example.net"})
+    s = server(options={"http.allowed_hosts": "example.com", "server.id": "node1.prod.example.net"})
     port = s.http.rsplit(":", 1)[1]
 
     def read(host, target="/v1/agent/services", **more):
@@ -208,7 +208,7 @@ def test_a_name_that_a_stranger_may_own_reads_nothing(server, tmp_path):
                  "prod.example.net", "a..b", "x." * 200, "1.2.3.4x.y"):
         assert read(host) == 421, host
         assert read(host, "/healthz") == 200 and read(host, "/metrics") == 200
-    assert "[http] names" in ask(s, "GET", "/v1/services", headers={"Host": "evil.example"})[2]
+    assert "[http] allowed_hosts" in ask(s, "GET", "/v1/services", headers={"Host": "evil.example"})[2]
     drain = {"Origin": "http://rollcall.example.com", "Host": "rollcall.example.com"}
     register(s, "web")
     assert ask(s, "PUT", "/v1/instances/web/10-0-0-1-80?drain=yes", headers=drain)[0] == 200
@@ -298,7 +298,7 @@ def test_who_goes_within_a_request_is_forgotten(server):
         with connect(s) as c:
             c.sendall(b"PUT /v1/agent/service/register HTTP/1.1\r\nHost: x\r\nContent-Length: 500\r\n\r\n{")
     wait_until(lambda: count(s, "http_connections") == 0)
-    assert count(s, "http_slow") == 0
+    assert count(s, "http_timeouts") == 0
 
 
 def test_who_goes_while_waiting_is_forgotten(server):

@@ -149,7 +149,7 @@ def test_the_one_idle_longest_makes_room(server):
         for tcp in (old, young):
             tcp.query(NAME)
             tcp.socket.close()
-    assert counter(s, "tcp_closed_for_new") == 1
+    assert counter(s, "tcp_evicted") == 1
 
 
 def hold(host, port, n, addresses=50):

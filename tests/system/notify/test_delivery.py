@@ -281,12 +281,12 @@ def test_a_room_of_matrix(world):
 def test_a_message_that_is_refused_or_on_its_way_at_a_reload(server):
     """What a check says keeps nobody from hearing the rest."""
     hook = Hook()
-    s = server(config=f"[notify hook]\ntype = webhook\nurl = http://127.0.0.1:{hook.port}/\ngroup = 0\n")
+    s = server(config=f"[notify hook]\ntype = webhook\nurl = http://127.0.0.1:{hook.port}/\ngroup_wait = 0\n")
     s.call("REGISTER", "web", "10.0.0.1", 80, "ID", "a", "TTL", "1h", "CHECK", "ttl 1h")
     s.call("REPORT", "web", "a", "PASSING")
     s.call("REPORT", "web", "a", "CRITICAL", "GTUBE")
     wait_until(lambda: len(hook.requests) == 2, what="it is told in other words")
-    assert [[e["why"] for e in json.loads(r[3])["events"] if e["id"]]
+    assert [[e["reason"] for e in json.loads(r[3])["events"] if e["id"]]
             for r in hook.requests] == [["ttl 1h: GTUBE"], [""]]
     hook.is_open.clear()
     s.call("REPORT", "web", "a", "PASSING")

@@ -11,7 +11,7 @@ CONFIG = """
 [notify ops]
 type = exec
 command = /usr/bin/tee -a {folder}/told
-group = 300ms
+group_wait = 300ms
 """
 
 
@@ -23,7 +23,7 @@ def messages(s):
 
 
 def told(s):
-    """What each message lists: [["empty web", "critical web/a"], ...]."""
+    """What each message lists: [["service_down web", "critical web/a"], ...]."""
     return [[f"{e['event']} {e['service'] or ''}" + (f"/{e['id']}" if e["id"] else "") for e in m["events"]]
             for m in messages(s)]
 
@@ -41,7 +41,7 @@ def register(s):
     report(s, "PASSING")
 
 
-FAILED, OVER = ["empty web", "critical web/a"], ["passing web/a", "back web"]
+FAILED, OVER = ["service_down web", "critical web/a"], ["passing web/a", "service_up web"]
 
 
 def test_a_crash_tells_nothing_twice(server):
@@ -61,7 +61,7 @@ def test_a_crash_tells_nothing_twice(server):
     wait_until(lambda: told(s) == [FAILED, ["critical mail/a"]], what="only what is new is told")
     report(s, "PASSING")
     wait_until(lambda: told(s)[2:] == [OVER], what="the end is told")
-    assert [event(e)["event"] for e in s.call("EVENTS", "web")] == ["critical", "empty", "passing", "back"]
+    assert [event(e)["event"] for e in s.call("EVENTS", "web")] == ["critical", "service_down", "passing", "service_up"]
 
 
 def test_a_successor_goes_on(server):
@@ -85,22 +85,22 @@ def test_another_leader_goes_on(cluster):
     wait_until(lambda: told(c[0]) + told(c[1]) == [FAILED], what="one node tells the failure")
     leader, other = (c[0], c[1]) if told(c[0]) else (c[1], c[0])
     wait_until(lambda: leader.call("NOTIFY")[0][3] == 1, what="it knows that")
-    assert [event(n.call("EVENTS")[0])["why"] for n in c] == ["ttl 1h: disk full"] * 2
+    assert [event(n.call("EVENTS")[0])["reason"] for n in c] == ["ttl 1h: disk full"] * 2
     leader.stop()
     report(other, "PASSING")
-    wait_until(lambda: "back web" in sum(told(other), []), what="the other one tells the end")
+    wait_until(lambda: "service_up web" in sum(told(other), []), what="the other one tells the end")
     assert [n for n in sum(told(other), []) if leader.node not in n] == OVER and told(leader) == [FAILED]
 
 
 def test_the_last_node_tells_that_etcd_is_lost(cluster):
     """Also if the leader went with it. It started later, and has the history all the same."""
-    c = cluster(nodes=0, options={"etcd.stale": "2s"})
+    c = cluster(nodes=0, options={"etcd.stale_after": "2s"})
     first = c.add("n0", config=CONFIG)
     register(first)
     report(first, "CRITICAL")
     wait_until(lambda: c.etcd.keys("/rollcall/kept/history"), what="the history is in etcd")
     last = c.add("n1", config=CONFIG)
-    assert [event(e)["event"] for e in last.call("EVENTS")] == ["critical", "empty"]
+    assert [event(e)["event"] for e in last.call("EVENTS")] == ["critical", "service_down"]
     first.kill()
     c.etcd.members[0].kill()
     wait_until(lambda: told(last) == [["degraded /etcd"]], what="etcd is lost")
@@ -110,7 +110,7 @@ def test_a_rack_fails(server):
     """A thousand instances at once are one message, and who hangs keeps nobody from hearing it, nor from being
     answered."""
     with socket.create_server(("127.0.0.1", 0)) as silent:
-        hang = f"[notify hang]\ntype = webhook\nurl = http://127.0.0.1:{silent.getsockname()[1]}/\ngroup = 0\n"
+        hang = f"[notify hang]\ntype = webhook\nurl = http://127.0.0.1:{silent.getsockname()[1]}/\ngroup_wait = 0\n"
         s = server(config=CONFIG.replace("300ms", "2s") + hang)
         names = [(f"web{i % 100}", f"i{i}") for i in range(1000)]
         pipe = s.redis().pipeline(transaction=False)
@@ -122,5 +122,5 @@ def test_a_rack_fails(server):
             pipe.execute_command("REPORT", service, id, "CRITICAL")
         pipe.execute()
         wait_until(lambda: s.ask("web1.service.local", "A") == [] and messages(s), what="it is told")
-        assert [m["counts"] for m in messages(s)] == [{"critical": 1000, "empty": 100}]
+        assert [m["counts"] for m in messages(s)] == [{"critical": 1000, "service_down": 100}]
         assert [(n[1], n[3], n[7]) for n in s.call("NOTIFY")] == [("ops", 1, 0), ("hang", 0, 1100)]

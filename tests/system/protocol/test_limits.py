@@ -221,7 +221,7 @@ def test_the_end_of_a_session_with_ten_thousand_instances(server):
             assert c.call("PING") == "PONG"
             worst = max(worst, cpu_seconds(s.pid) - before)
             last = (c.call("LIST", "web") or [None])[-1]  # not timed: to read it is this program's work
-            is_cut = last is None or dict(zip(last[::2], last[1::2]))["left"] <= 5  # None: it has even ended
+            is_cut = last is None or dict(zip(last[::2], last[1::2]))["remaining"] <= 5  # None: it has even ended
     assert worst < 1
 
 

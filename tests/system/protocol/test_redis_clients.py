@@ -271,7 +271,7 @@ def test_python_with_a_password(server, tmp_path):
     for _ in range(100):
         with pytest.raises(redis.RedisError):
             s.redis(password="wrong").ping()
-    assert "so_far=1" in s.wait_log("auth_failed")[0]
+    assert "count=1" in s.wait_log("auth_failed")[0]
     assert s.log().count("auth_failed") < 50  # not one for each
 
 
@@ -286,9 +286,9 @@ def test_list_for_people_and_programs(server):
     assert services[0]["served"] == services[0]["passing"] == services[0]["registered"] == 1
     (web,) = [pairs(x) for x in r.execute_command("LIST", "WEB")]
     assert web["address"] == "10.0.0.5,2001:db8::1" and web["tags"] == ["t"] and web["meta"] == ["k", "v"]
-    assert web["ports"] == [["m", 9, "udp"]] and 0 < web["left"] <= LEASE_S
+    assert web["ports"] == [["m", 9, "udp"]] and 0 < web["remaining"] <= LEASE_S
     (db,) = [pairs(x) for x in r.execute_command("LIST", "db")]
-    assert db["lease"] == 0 and db["left"] is None
+    assert db["lease"] == 0 and db["remaining"] is None
 
 
 def test_help_lists_what_the_manual_has(server):

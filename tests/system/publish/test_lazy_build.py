@@ -51,8 +51,8 @@ def test_first_questions_on_a_connection_keep_their_order(server):
         assert m.is_response(a) and len(a.answer) == 1, a
     assert answers[-1].rcode() == dns.rcode.NXDOMAIN
     after = figures(s)
-    assert after["tcp_parked"] - before["tcp_parked"] == 200
-    assert after["names_hot"] - before["names_hot"] == 200
+    assert after["tcp_deferred"] - before["tcp_deferred"] == 200
+    assert after["names_cached"] - before["names_cached"] == 200
     assert after["queries"] - before["queries"] == len(messages)
 
 
@@ -75,8 +75,8 @@ def test_a_flood_of_first_questions(server):
                 break
     assert not left
     now = figures(s)
-    assert now["names_hot"] == SERVICES
-    assert now["udp_parked"] >= now["names_hot"]
+    assert now["names_cached"] == SERVICES
+    assert now["udp_deferred"] >= now["names_cached"]
 
 
 def unread(port):
@@ -114,20 +114,20 @@ def test_a_popular_name_that_is_cold(server):
         assert all(len(a.answer) == 1 for a in answers)
         client.close()
     after = figures(s)
-    assert after["udp_parked"] - before["udp_parked"] == BURSTS * EACH
-    assert after["udp_parked_dropped"] == before["udp_parked_dropped"]
-    assert after["names_wanted"] - before["names_wanted"] == 2
+    assert after["udp_deferred"] - before["udp_deferred"] == BURSTS * EACH
+    assert after["udp_deferred_dropped"] == before["udp_deferred_dropped"]
+    assert after["build_requests"] - before["build_requests"] == 2
     assert s.dns.query(f"web.{DOMAIN}", "A").answer
 
 
 def test_names_at_random_do_not_reach_the_registry(server):
     s = server()
     register_many(s, 10, per_service=20)
-    wanted = figures(s)["names_wanted"]
+    wanted = figures(s)["build_requests"]
     for _ in range(500):
         name = f"{random.getrandbits(64):x}.svc{random.randrange(10)}.{DOMAIN}"
         assert s.dns.rcode(name, "A") == "NXDOMAIN"
-    assert figures(s)["names_wanted"] == wanted
+    assert figures(s)["build_requests"] == wanted
 
 
 def test_an_id_that_comes_and_goes(server):
@@ -138,4 +138,4 @@ def test_an_id_that_comes_and_goes(server):
         s.call("REGISTER", "web", "10.0.0.2", 80, "ID", "a")
         assert [r.address for r in s.dns.query(f"a.web.{DOMAIN}", "A").answer[0]] == ["10.0.0.2"]
         s.call("DEREGISTER", "web", "a")
-    wait_until(lambda: figures(s)["names_cold"] + figures(s)["names_hot"] == 1)
+    wait_until(lambda: figures(s)["names_uncached"] + figures(s)["names_cached"] == 1)

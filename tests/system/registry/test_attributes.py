@@ -13,7 +13,7 @@ from waiting import wait_until
 SAYS = {"ID": ["a"], "TTL": ["2h"], "WEIGHT": ["3"], "PRIORITY": ["2"], "TAG": ["blue"], "META": ["k", "v"],
         "PORT": ["stats", "9/udp"],
         "CHECK": ["ttl 15s"], "REGION": ["eu"], "ADDR": ["us", "203.0.113.7"]}
-OF_THE_MOMENT = ("left", "registered", "revision", "state", "served")
+OF_THE_MOMENT = ("remaining", "registered", "revision", "state", "served")
 
 
 def register(s, without=None):
@@ -71,7 +71,7 @@ def test_http_api(server):
     with urllib.request.urlopen(f"http://{s.http}/v1/services/web", timeout=20) as response:
         [instance] = json.load(response)["instances"]
     instance["checks"] = [check["check"] for check in instance["checks"]]
-    expected = {key: value for key, value in said(s).items() if key not in (*OF_THE_MOMENT, "lease", "state_left")}
+    expected = {key: value for key, value in said(s).items() if key not in (*OF_THE_MOMENT, "lease", "state_remaining")}
     assert {key: instance.get(key) for key in expected} == expected
 
 

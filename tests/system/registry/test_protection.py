@@ -42,22 +42,22 @@ def test_leases_that_end_at_once_are_served_with_a_guard(server):
     wait_until(lambda: guard_text(s) == "guard: 10 registered, 0 passing, 10 served", what="the guard is on")
     assert sorted(s.ask(WEB)) == ALL
     assert 1 <= s.query(WEB).answer[0].ttl <= 5
-    assert state(s, "web", "i0") == "lost" and 1 <= instance(s, "web", "i0")["state_left"] <= 3600
-    assert info(s, "guards") == 1 and info(s, "guards_total") == 1 and info(s, "state_lost") == N
+    assert state(s, "web", "i0") == "lost" and 1 <= instance(s, "web", "i0")["state_remaining"] <= 3600
+    assert info(s, "services_protected") == 1 and info(s, "protections_total") == 1 and info(s, "state_lost") == N
     listing = s.cli("ls").stdout
     assert re.search(r"web +10 +10 +10 lost, guarded for (1h|\d+[ms])", listing), listing
     assert re.search(r"i0 .* lost (1h|\d+[ms])\S*, served", s.cli("ls", "web").stdout)
-    s.wait_log("event=guard_began service=web")
+    s.wait_log("event=protection_started service=web")
 
 
 def test_the_deadline_ends_a_guard(server):
     s = server(config=GUARD.format("2s"))
     register_all(s)
-    s.wait_log("event=guard_began service=web")
+    s.wait_log("event=protection_started service=web")
     wait_until(lambda: s.ask(WEB) == [], what="the deadline ends it")
-    s.wait_log("event=guard_ended service=web")
+    s.wait_log("event=protection_ended service=web")
     wait_until(lambda: s.call("LIST", "web") == [], what="the lost ones are removed")
-    assert info(s, "guards") == 0
+    assert info(s, "services_protected") == 0
 
 
 def test_recovery_ends_it(server):
@@ -68,7 +68,7 @@ def test_recovery_ends_it(server):
     for i in range(N):
         assert s.call("REGISTER", "web", f"10.0.0.{i}", 80, "ID", f"i{i}", "TTL", 60)[0] == f"i{i}"
     assert guard_text(s) is None and sorted(s.ask(WEB)) == ALL
-    s.wait_log('why="no longer below protect_threshold"')
+    s.wait_log('reason="no longer below protect_threshold"')
 
 
 def test_deregistration_of_all_is_an_empty_answer(server):
@@ -91,7 +91,7 @@ def test_a_reload_switches_it_off(server):
     s.write("rollcalld.conf", GUARD.format("1h").replace("= 50", "= 0"))
     s.signal(signal.SIGHUP)
     wait_until(lambda: s.ask(WEB) == [], what="it is off")
-    s.wait_log('why="switched off"')
+    s.wait_log('reason="switched off"')
 
 
 def test_a_flapping_instance_is_held(server):
@@ -101,11 +101,11 @@ def test_a_flapping_instance_is_held(server):
         s.call("REPORT", "web", "a", "PASSING")
         s.call("REPORT", "web", "a", "CRITICAL")
     s.call("REPORT", "web", "a", "PASSING")
-    assert state(s, "web", "a") == "held" and 1 <= instance(s, "web", "a")["state_left"] <= 8
+    assert state(s, "web", "a") == "held" and 1 <= instance(s, "web", "a")["state_remaining"] <= 8
     assert re.search(r"^a .* held [1-8]s", s.cli("ls", "web").stdout, re.M)
-    assert info(s, "holds_total") == 1 and info(s, "state_held") == 1
-    s.wait_log('new=held why="flaps, hold 1 in a row')
+    assert info(s, "flap_suppressions_total") == 1 and info(s, "state_held") == 1
+    s.wait_log('new=held reason="flaps, hold 1 in a row')
     stays(lambda: s.ask(WEB) == [], 1.0, "it is not served while it is held")
     wait_until(lambda: s.ask(WEB) == ["10.0.0.1"], what="the hold is over")
     s.call("REPORT", "web", "a", "CRITICAL")
-    assert instance(s, "web", "a")["state_left"] in range(9, 17)  # twice as long
+    assert instance(s, "web", "a")["state_remaining"] in range(9, 17)  # twice as long

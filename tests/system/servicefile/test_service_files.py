@@ -68,7 +68,7 @@ def test_files_are_served_from_the_first_question_on(site):
     assert addresses(s, "main.db") == ["10.0.0.7"]
     assert info(s) == (2, 0, 3)
     one = listed(s, "db")["d1"]
-    assert (one["file"], one["left"], one["weight"]) == ("db.json", None, 3)
+    assert (one["file"], one["remaining"], one["weight"]) == ("db.json", None, 3)
     assert "file db.json" in s.cli("ls", "db").stdout
     assert json.loads(s.cli("--json", "ls", "web").stdout)[0]["file"] == "web.json"
 
@@ -83,7 +83,7 @@ def test_a_change_holds_a_moment_later(site, write):
     (s.services / "web.json").unlink()
     becomes(s, "web", [])
     assert addresses(s, "new") == ["10.0.0.5"]
-    s.wait_log("file=web.json is=gone")
+    s.wait_log("file=web.json status=removed")
 
 
 def test_changes_are_watched(site):
@@ -102,8 +102,8 @@ def test_changes_are_watched(site):
 def test_a_broken_file_keeps_what_it_said(site):
     s = site({"web.json": text(web=[A]), "x.json": text(x=[A])})
     put(s.services / "web.json", '{"services": {\n"web": ["10.0.0.6:80",\n"10.0.0.7:port"]}}')
-    s.wait_log('why="web.json:3: services.web[1]: port \\"port\\": a number from 0 to 65535 is expected" '
-               'now="what the file said before holds"')
+    s.wait_log('reason="web.json:3: services.web[1]: port \\"port\\": a number from 0 to 65535 is expected" '
+               'impact="what the file said before holds"')
     put(s.services / "x.json", text(x=["10.0.0.9:1"]))
     becomes(s, "x", ["10.0.0.9"])
     assert addresses(s, "web") == ["10.0.0.5"]
@@ -116,7 +116,7 @@ def test_a_broken_file_keeps_what_it_said(site):
 def test_a_file_that_is_wrong_at_the_start_is_said_and_others_are_served(site):
     s = site({"web.json": text(web=[A]), "bad.json": '{"services": [{"nmae": "x"}]}'})
     assert addresses(s, "web") == ["10.0.0.5"]
-    s.wait_log('bad.json:1: services[0].nmae: unknown key of a service; did you mean \\"name\\"?" now="nothing of the '
+    s.wait_log('bad.json:1: services[0].nmae: unknown key of a service; did you mean \\"name\\"?" impact="nothing of the '
                'file holds"')
 
 
@@ -182,7 +182,7 @@ def test_of_two_files_the_first_by_name_has_an_instance(site):
     s = site({"b.json": text(web=[{"id": "x", "address": "10.0.0.2", "port": 1}])})
     put(s.services / "a.json", text(web=[{"id": "x", "address": "10.0.0.1", "port": 1}]))
     becomes(s, "web", ["10.0.0.1"])
-    s.wait_log("is in a.json:1 already, which comes first\" now=\"the rest of the file holds\"")
+    s.wait_log("is in a.json:1 already, which comes first\" impact=\"the rest of the file holds\"")
     assert info(s) == (2, 1, 1)
     (s.services / "a.json").unlink()
     becomes(s, "web", ["10.0.0.2"])

@@ -153,7 +153,7 @@ def test_what_stays_as_it_was(store_server, kill):
     for old, new in zip(before + full, rows(s) + rows(s, "web-1"), strict=True):
         assert {k: new[k] for k in shown} == {k: old[k] for k in shown}
         # its full time anew: 150 s less, if it had gone on
-        assert new["left"] is None if new["id"] == "forever" else new["lease"] - 100 < new["left"] <= new["lease"]
+        assert new["remaining"] is None if new["id"] == "forever" else new["lease"] - 100 < new["remaining"] <= new["lease"]
     assert [r["id"] for r in rows(s)] == ["i5", "i3", "i9", "forever"]
     assert state(s, "web", "i3") == "draining"
     with pytest.raises(Exception, match="is held for"):
@@ -188,7 +188,7 @@ def test_leases_that_nobody_renews_end_after_a_restart(store_server):
     s = store_server
     s.call("REGISTER", "web", "10.0.0.1", 80, "ID", "a", "TTL", "4s")
     come_back(s)
-    assert s.ask(NAME, "A") == ["10.0.0.1"] and 1 <= instance(s, "web", "a")["left"] <= 4
+    assert s.ask(NAME, "A") == ["10.0.0.1"] and 1 <= instance(s, "web", "a")["remaining"] <= 4
     wait_until(lambda: instance(s, "web", "a") is None)
     come_back(s)
     assert instance(s, "web", "a") is None

@@ -223,7 +223,7 @@ static void test_log_cuts_long_lines(void **state)
             assert_true(n > 0 && n <= 2048);
             assert_ptr_equal(strchr(line, '\n'), line + n - 1);
             bool is_whole = strcmp(line + n - 9, " after=z\n") == 0;
-            assert_true(is_whole || strcmp(line + n - 9, " cut=yes\n") == 0);
+            assert_true(is_whole || strcmp(line + n - 15, " truncated=yes\n") == 0);
             assert_true(is_whole || n > 1900);
         }
     }
@@ -264,7 +264,7 @@ static void test_log_does_not_wait_for_its_reader(void **state)
     log_event(LOG_LEVEL_INFO, "b", NULL);
     const char *text = capture_end(&c);
     unsigned lost = 0;
-    assert_int_equal(sscanf(text, "level=info event=a lost=%u", &lost), 1);
+    assert_int_equal(sscanf(text, "level=info event=a dropped_lines=%u", &lost), 1);
     assert_in_range(lost, 1, 999);
     assert_non_null(strstr(text, "event=b\n"));
 }

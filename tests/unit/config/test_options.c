@@ -43,7 +43,7 @@ static void dns_options_match_the_specification(void **state)
         {"ttl_min", "1s", NULL, "1", "5", "0", "500ms", "2s", RELOADS},
         {"negative_ttl", "5s", NULL, "0", "1d", "-1", "86401", "10s", RELOADS},
         {"max_answers", "8", NULL, "1", "4096", "0", "4097", "3", RELOADS},
-        {"answer", "few", NULL, "all", "One", "", "some", "all", RELOADS},
+        {"answer", "subset", NULL, "all", "One", "", "some", "all", RELOADS},
         {"order", "rotate", NULL, "random", "fixed", "", "shuffle", "fixed", RELOADS},
         {"on_empty", "nodata", NULL, "nxdomain", "all", "", "servfail", "all", RELOADS},
         {"failover", "", NULL, NULL, NULL, "dc2.service.local", ".", NULL, RELOADS},
@@ -100,7 +100,7 @@ static void service_options_match_the_specification(void **state)
     static const struct option_spec specs[] = {
         {"ttl", NULL, NULL, "1", "1d", "0", "25h", "7s", RELOADS},
         {"max_answers", NULL, NULL, "1", "4096", "0", "4097", "3", RELOADS},
-        {"answer", NULL, NULL, "few", "all", "", "some", "all", RELOADS},
+        {"answer", NULL, NULL, "subset", "all", "", "some", "all", RELOADS},
         {"order", NULL, NULL, "rotate", "fixed", "", "some", "fixed", RELOADS},
         {"on_empty", NULL, NULL, "nodata", "all", "", "some", "all", RELOADS},
         {"failover", NULL, NULL, "", NULL, "dc2.service.local", NULL, NULL, RELOADS},
@@ -115,7 +115,7 @@ static void region_options_match_the_specification(void **state)
 {
     static const struct option_spec specs[] = {
         {"subnets", "", NULL, "0.0.0.0/0", "10.0.0.0/8, ::1/128", NULL, "all", NULL, RELOADS},
-        {"near", "", NULL, "x", "X, x", "-", "y", NULL, RELOADS},
+        {"fallback", "", NULL, "x", "X, x", "-", "y", NULL, RELOADS},
     };
     config_check_section(&region_section, OPTIONS(specs), NULL);
 }

@@ -215,12 +215,12 @@ static void a_check_that_names_a_script_needs_it(void **state)
 
 static void regions_are_known_and_have_networks_of_their_own(void **state)
 {
-    config_bad("[region eu-west]\nsubnets = 10.1.0.0/16\n[region us]\nnear = eu-wst\n",
-               "t.conf:4: [region us] near: there is no section [region eu-wst]; did you mean eu-west?");
+    config_bad("[region eu-west]\nsubnets = 10.1.0.0/16\n[region us]\nfallback = eu-wst\n",
+               "t.conf:4: [region us] fallback: there is no section [region eu-wst]; did you mean eu-west?");
     config_bad("[dns]\nregion = eu\n", "t.conf:2: [dns] region: there is no section [region eu]");
     config_bad("[region eu]\nsubnets = 10.1.0.0/16, 10.2.0.0/16\n[region us]\nsubnets = 10.0.0.0/8, 10.2.0.0/16\n",
                "t.conf:4: [region us] subnets: network 2 of the list belongs to [region eu] already");
-    struct config *c = config_good("[dns]\nregion = EU_West\n[region eu-west]\nnear = US\n[region us]\n");
+    struct config *c = config_good("[dns]\nregion = EU_West\n[region eu-west]\nfallback = US\n[region us]\n");
     assert_int_equal(c->n_regions, 2);
     assert_string_equal(c->regions[0].near[0], "us");
     config_free(c);

@@ -70,12 +70,13 @@ static void names_have_a_form(void **state)
 
 static void times_are_ordered(void **state)
 {
-    config_bad(HERE ETCD "freshness = 4s\n", "t.conf:7: [etcd] freshness: it should be at most half of session, which "
-                                             "is 6s: others take over what a silent node has, "
-                                             "and that must know before");
-    config_bad(HERE ETCD "stale = 1s\n",
-               "t.conf:7: [etcd] stale: it should not be shorter than freshness, which is 2s");
-    config_free(config_good(HERE ETCD "freshness = 3s\nstale = 0\n"));
+    config_bad(HERE ETCD "max_staleness = 4s\n",
+               "t.conf:7: [etcd] max_staleness: it should be at most half of session, which "
+               "is 6s: others take over what a silent node has, "
+               "and that must know before");
+    config_bad(HERE ETCD "stale_after = 1s\n",
+               "t.conf:7: [etcd] stale_after: it should not be shorter than max_staleness, which is 2s");
+    config_free(config_good(HERE ETCD "max_staleness = 3s\nstale_after = 0\n"));
 }
 
 static void files_and_users_come_in_pairs(void **state)
@@ -94,7 +95,7 @@ static void files_and_users_come_in_pairs(void **state)
 
 static void a_section_may_be_prepared(void **state)
 {
-    config_free(config_good("[etcd]\nfreshness = 1h\nuser = a\n"));
+    config_free(config_good("[etcd]\nmax_staleness = 1h\nuser = a\n"));
 }
 
 static void what_is_imported_has_no_lease(void **state)
@@ -144,8 +145,8 @@ static void etcd_options_match_the_specification(void **state)
         {"node", "", NULL, "a", NULL, NULL, NULL, "a", FIXED},
         {"address", "", NULL, "10.0.0.5:5380", NULL, NULL, NULL, "10.0.0.5:5380", FIXED},
         {"session", "6s", NULL, "2s", "1h", "1999ms", "61m", "10s", FIXED},
-        {"freshness", "2s", NULL, "300ms", "1h", "299ms", "61m", "1s", FIXED},
-        {"stale", "10s", NULL, "0", "1d", "-1", "25h", "1m", FIXED},
+        {"max_staleness", "2s", NULL, "300ms", "1h", "299ms", "61m", "1s", FIXED},
+        {"stale_after", "10s", NULL, "0", "1d", "-1", "25h", "1m", FIXED},
         {"compact", "1h", NULL, "0", "30d", "-1", "31d", "5m", FIXED},
         {"quota", "2g", NULL, "1m", "1024g", "1023k", "1025g", "8G", FIXED},
         {"tls", "no", NULL, "no", "yes", "", "perhaps", "yes", FIXED},

@@ -16,7 +16,7 @@ static void forward_options_match_the_specification(void **state)
     static const struct option_spec specs[] = {
         {"upstreams", "/etc/resolv.conf", "no", "192.0.2.1", "[::1]:53, dns.example, /r", NULL, "dns..example",
          "192.0.2.1:5353", RELOADS},
-        {"as", "", NULL, NULL, NULL, ".", "service.local", NULL, RELOADS},
+        {"remote_domain", "", NULL, NULL, NULL, ".", "service.local", NULL, RELOADS},
         {"allow", "local", NULL, "0.0.0.0/0", "local, ::1/128", "", "all", "10.0.0.0/8", RELOADS},
         {"timeout", "4s", NULL, "100ms", "60s", "99ms", "61s", "1s", RELOADS},
         {"tries", "4", NULL, "1", "8", "0", "9", "2", RELOADS},
@@ -80,7 +80,7 @@ static void clusters_have_sections_and_services_name_them(void **state)
 #define DC(n) "[forward dc" #n ".service.local]\nupstreams = 10." #n ".0.53\n"
     static const char why[] = "each of these needs a section inside a domain of [dns], as [forward dc2.service.local]";
     char text[256];
-    struct config *c = config_good(DC(2) "as = Service.local\n" DC(
+    struct config *c = config_good(DC(2) "remote_domain = Service.local\n" DC(
         3) "[dns]\nfailover = DC3.service.local, dc2.service.local.\n"
            "[service web]\nfailover = dc2.service.local\n[service db]\nfailover =\n[service x]\nttl = 7\n");
     assert_memory_equal(forward_config(c)->domains[0].as.wire, "\7service\5local", 15);
@@ -96,10 +96,10 @@ static void clusters_have_sections_and_services_name_them(void **state)
     config_bad("[forward corp.example]\nupstreams = 10.0.0.1\n[service web]\nfailover = corp.example\n", text);
     config_bad("[service web]\nfailover = a,b,c,d,e\n",
                "t.conf:2: [service web] failover: too many: at most 4 clusters are asked");
-    config_bad("[forward]\nas = service.local\n",
-               "t.conf:2: [forward] as: belongs into a section like [forward dc2.service.local]");
-    config_bad(DC(2) "as = .\n",
-               "t.conf:3: [forward dc2.service.local] as: \".\" should be a domain, as service.local");
+    config_bad("[forward]\nremote_domain = service.local\n",
+               "t.conf:2: [forward] remote_domain: belongs into a section like [forward dc2.service.local]");
+    config_bad(DC(2) "remote_domain = .\n",
+               "t.conf:3: [forward dc2.service.local] remote_domain: \".\" should be a domain, as service.local");
 #undef DC
 }
 

@@ -311,10 +311,10 @@ static void the_history_is_for_who_may_read_the_service(void **state)
     assert_int_equal(http_ask_as(&w, "12345678", "GET /v1/history", ""), 200);
     has(&w, "\"service\":\"db\"");
     assert_int_equal(http_ask(&w, "GET /v1/history", ""), 200);
-    has(&w, "\"event\":\"critical\",\"service\":\"web\",\"id\":\"a\",\"why\":\"ttl 1h: disk\"");
+    has(&w, "\"event\":\"critical\",\"service\":\"web\",\"id\":\"a\",\"reason\":\"ttl 1h: disk\"");
     lacks(&w, "db");
     assert_int_equal(http_ask(&w, "GET /v1/history?service=WEB&count=1", ""), 200);
-    has(&w, "[{\"severity\":\"critical\",\"event\":\"empty\",\"service\":\"web\",\"id\":null,");
+    has(&w, "[{\"severity\":\"critical\",\"event\":\"service_down\",\"service\":\"web\",\"id\":null,");
     lacks(&w, "disk");
     assert_int_equal(http_ask(&w, "GET /v1/history?count=x", ""), 400);
     assert_int_equal(http_ask(&w, "GET /v1/history?service=a.b", ""), 400);

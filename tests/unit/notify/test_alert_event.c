@@ -52,12 +52,12 @@ static void checks_that_fail_and_recover(void **state)
     scene_report(&w.scene, "web", "a", CHECK_CRITICAL);
     assert_string_equal(news(), "critical web/a (1/2)");
     scene_report(&w.scene, "web", "b", CHECK_CRITICAL);
-    assert_string_equal(news(), "critical web/b (0/2), empty web/ (0/2)");
+    assert_string_equal(news(), "critical web/b (0/2), service_down web/ (0/2)");
     notify_advance(&w, 5000);
     scene_report(&w.scene, "web", "a", CHECK_WARNING);
     const struct notice *x = notices_after(w.nodes[0].notices, seen);
     assert_int_equal(x->wall_us - x->since_us, 5000000);
-    assert_string_equal(news(), "passing web/a (1/2), back web/ (1/2)");
+    assert_string_equal(news(), "passing web/a (1/2), service_up web/ (1/2)");
     scene_report(&w.scene, "web", "a", CHECK_PASSING);
     assert_string_equal(news(), "");
 }
@@ -88,9 +88,9 @@ static void leases_that_end(void **state)
     assert_string_equal(news(), "passing web/a (2/2)");
     scene_remove(&w.scene, "web", "b");
     notify_advance(&w, 11000);
-    assert_string_equal(news(), "expired web/a (0/0), empty web/ (0/0)");
+    assert_string_equal(news(), "expired web/a (0/0), service_down web/ (0/0)");
     notify_add(&w, "web", "c", 0);
-    assert_string_equal(news(), "back web/ (1/1)");
+    assert_string_equal(news(), "service_up web/ (1/1)");
 }
 
 static void what_somebody_wants_is_no_failure(void **state)
@@ -111,9 +111,9 @@ static void what_is_taken_away_while_it_fails_is_over(void **state)
 {
     notify_add(&w, "web", "a", 0);
     scene_report(&w.scene, "web", "a", CHECK_CRITICAL);
-    assert_string_equal(news(), "critical web/a (0/1), empty web/ (0/1)");
+    assert_string_equal(news(), "critical web/a (0/1), service_down web/ (0/1)");
     scene_remove(&w.scene, "web", "a");
-    assert_string_equal(news(), "gone web/a (0/0), gone web/ (0/0)");
+    assert_string_equal(news(), "removed web/a (0/0), removed web/ (0/0)");
 }
 
 static void who_never_passed_does_not_empty_a_service(void **state)

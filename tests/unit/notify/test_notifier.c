@@ -209,7 +209,7 @@ static void a_program_learns_what_has_happened(void **state)
     has(env, "ROLLCALL_EVENT=passing");
     has(env, "ROLLCALL_SERVICE=web");
     has(env, "ROLLCALL_ID=a");
-    has(env, "ROLLCALL_LASTED_MS=7000");
+    has(env, "ROLLCALL_DURATION_MS=7000");
     free(env);
 }
 

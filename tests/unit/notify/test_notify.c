@@ -14,7 +14,7 @@
 
 #define MINUTE 60000
 #define HOUR   (60 * MINUTE)
-#define OPS    "[notify ops]\ntype = syslog\ngroup = 10s\n"
+#define OPS    "[notify ops]\ntype = syslog\ngroup_wait = 10s\n"
 
 static struct notify_world w;
 
@@ -62,10 +62,10 @@ static void what_happens_together_is_one_message(void **state)
     fails("web", "b");
     expect("");
     notify_advance(&w, 30000);
-    expect("10 ops: empty web critical web/a critical web/b\n");
+    expect("10 ops: service_down web critical web/a critical web/b\n");
     passes("web", "b");
     notify_advance(&w, 30000);
-    expect("49 ops: passing web/b after 30s back web after 30s\n");
+    expect("49 ops: passing web/b after 30s service_up web after 30s\n");
     notify_world_fini(&w);
 }
 
@@ -103,8 +103,8 @@ static void thousands_are_one_message_for_each_notifier(void **state)
             notify_advance(&w, 100);
     }
     notify_advance(&w, HOUR);
-    expect("30 ops: 1000 critical 2 empty of 2, 50 listed, first empty shop\n"
-           "30 boss: empty shop empty mail\n");
+    expect("30 ops: 1000 critical 2 service_down of 2, 50 listed, first service_down shop\n"
+           "30 boss: service_down shop service_down mail\n");
     assert_true(w.n_keeps < 20);
     notify_world_fini(&w);
 }
@@ -112,7 +112,8 @@ static void thousands_are_one_message_for_each_notifier(void **state)
 /* An alert whose end is not told lasts; one that is not repeated ends. */
 static void alertmanager_hears_of_each(void **state)
 {
-    begin("[notify alerts]\ntype = webhook\nurl = http://alerts.example\nformat = alertmanager\nrepeat = 5m\n");
+    begin(
+        "[notify alerts]\ntype = webhook\nurl = http://alerts.example\nformat = alertmanager\nrepeat_interval = 5m\n");
     char id[16];
     for (int i = 0; i < 299; i++) {
         snprintf(id, sizeof(id), "i%d", i);
@@ -121,16 +122,16 @@ static void alertmanager_hears_of_each(void **state)
     }
     notify_advance(&w, MINUTE);
     expect("30 alerts: 200 critical of 1, 200 listed, first critical shop/i0\n"
-           "30 alerts: 99 critical 1 empty of 1, 100 listed, first empty shop\n");
+           "30 alerts: 99 critical 1 service_down of 1, 100 listed, first service_down shop\n");
     notify_advance(&w, 5 * MINUTE);
     expect("330 alerts again: 200 critical of 1, 200 listed, first critical shop/i0\n"
-           "330 alerts again: 99 critical 1 empty of 1, 100 listed, first empty shop\n");
+           "330 alerts again: 99 critical 1 service_down of 1, 100 listed, first service_down shop\n");
     notify_world_fini(&w);
 }
 
 static void who_could_not_be_reached_hears_it_later_in_order(void **state)
 {
-    begin(OPS "repeat = 0\n");
+    begin(OPS "repeat_interval = 0\n");
     w.down = "*";
     fails("web", "b");
     notify_advance(&w, MINUTE);
@@ -150,8 +151,8 @@ static void who_could_not_be_reached_hears_it_later_in_order(void **state)
     w.down = NULL;
     notify_advance(&w, 5 * MINUTE);
     const char *log = notify_log(&w);
-    assert_non_null(strstr(
-        log, "ops: empty web critical web/b critical web/a passing db-main/a after 120s back db-main after 120s\n"));
+    assert_non_null(strstr(log, "ops: service_down web critical web/b critical web/a passing db-main/a after 120s "
+                                "service_up db-main after 120s\n"));
     assert_null(strstr(strchr(log, '\n') + 1, "ops"));
     assert_true(notify_counts_at(w.nodes[0].notify, 0, &n));
     assert_int_equal(n.waiting, 0);
@@ -174,7 +175,7 @@ static void who_refuses_is_asked_seldom(void **state)
 
 static void what_lasts_is_repeated(void **state)
 {
-    begin(OPS "repeat = 1h\n");
+    begin(OPS "repeat_interval = 1h\n");
     notify_add(&w, "web", "c", 5000);
     fails("web", "a");
     notify_advance(&w, 2 * HOUR + 20 * MINUTE);
@@ -190,7 +191,7 @@ static void what_lasts_is_repeated(void **state)
 /* Whoever fails last. */
 static void a_service_has_the_tags_of_all_its_instances(void **state)
 {
-    begin("[notify x]\ntype = syslog\ngroup = 10s\ntags = prod\nseverity = critical\n");
+    begin("[notify x]\ntype = syslog\ngroup_wait = 10s\ntags = prod\nseverity = critical\n");
     scene_add(&w.scene, "mail",
               &(struct scene_instance){.id = "a", .address = "10.0.0.1", .tags = {"prod"}, .check = "ttl 1d"});
     notify_add(&w, "mail", "b", 0);
@@ -199,7 +200,7 @@ static void a_service_has_the_tags_of_all_its_instances(void **state)
     fails("mail", "b");
     fails("db-main", "a");
     notify_advance(&w, MINUTE);
-    expect("10 x: empty mail\n");
+    expect("10 x: service_down mail\n");
     notify_world_fini(&w);
 }
 
@@ -222,18 +223,18 @@ static void filters(void **state)
     static const struct {
         const char *keys, *log;
     } cases[] = {
-        {"services = DB_*\n",
-         "10 x: empty db-main critical db-main/a\n70 x: passing db-main/a after 60s back db-main after 60s\n"},
+        {"services = DB_*\n", "10 x: service_down db-main critical db-main/a\n70 x: passing db-main/a after 60s "
+                              "service_up db-main after 60s\n"},
         {"services = web, mail\n", "10 x: critical web/b\n"},
-        {"severity = critical\n", "10 x: empty db-main\n70 x: back db-main after 60s\n"},
-        {"events = critical, back\n", "10 x: critical web/b critical db-main/a\n"},
-        {"events = empty, back\n", "10 x: empty db-main\n70 x: back db-main after 60s\n"},
-        {"tags = prod\n", "10 x: empty mail critical mail/a\n"},
+        {"severity = critical\n", "10 x: service_down db-main\n70 x: service_up db-main after 60s\n"},
+        {"events = critical, service_up\n", "10 x: critical web/b critical db-main/a\n"},
+        {"events = service_down, service_up\n", "10 x: service_down db-main\n70 x: service_up db-main after 60s\n"},
+        {"tags = prod\n", "10 x: service_down mail critical mail/a\n"},
         {"tags = dev\n", ""},
     };
     for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
         char config[200];
-        snprintf(config, sizeof(config), "[notify x]\ntype = syslog\ngroup = 10s\n%s", cases[i].keys);
+        snprintf(config, sizeof(config), "[notify x]\ntype = syslog\ngroup_wait = 10s\n%s", cases[i].keys);
         begin(config);
         if (strstr(cases[i].keys, "tags") != NULL) {
             scene_add(
@@ -254,18 +255,18 @@ static void filters(void **state)
 
 static void at_night_only_what_is_critical_is_told(void **state)
 {
-    begin(OPS "quiet = 13:00-14:00\nrepeat = 0\n");
+    begin(OPS "quiet_hours = 13:00-14:00\nrepeat_interval = 0\n");
     fails("web", "a");
     notify_advance(&w, HOUR);
     expect("10 ops: critical web/a\n");
     passes("web", "a"); /* good news can wait, too */
     fails("db-main", "a");
     notify_advance(&w, 20 * MINUTE);
-    expect("3610 ops: empty db-main\n");
+    expect("3610 ops: service_down db-main\n");
     passes("db-main", "a");
     fails("web", "b");
     notify_advance(&w, 20 * MINUTE);
-    expect("4810 ops: back db-main after 1200s\n");
+    expect("4810 ops: service_up db-main after 1200s\n");
     notify_advance(&w, 20 * MINUTE + 40000);
     const char *log = notify_log(&w);
     assert_non_null(strstr(log, " ops: critical web/b passing web/a after 3600s\n"));
@@ -286,7 +287,7 @@ static void a_silenced_service_is_told_of_later(void **state)
     fails("db-main", "a");
     notify_advance(&w, 5 * MINUTE);
     passes("web", "a");
-    expect("10 ops: empty db-main critical db-main/a\n");
+    expect("10 ops: service_down db-main critical db-main/a\n");
     notify_advance(&w, 5 * MINUTE + 30000);
     assert_non_null(strstr(notify_log(&w), " ops: critical web/b\n"));
     assert_false(notify_silence_at(w.nodes[0].notify, 0, &s));
@@ -314,10 +315,10 @@ static void a_reload_changes_who_is_told(void **state)
     fails("web", "a");
     notify_advance(&w, MINUTE);
     expect("10 ops: critical web/a\n");
-    notify_reload(&w, "[notify new]\ntype = syslog\ngroup = 0\n" OPS "repeat = 50s\n");
+    notify_reload(&w, "[notify new]\ntype = syslog\ngroup_wait = 0\n" OPS "repeat_interval = 50s\n");
     notify_advance(&w, MINUTE);
     expect("60 new: critical web/a\n110 ops again: critical web/a\n");
-    notify_reload(&w, "[notify new]\ntype = syslog\ngroup = 0\n");
+    notify_reload(&w, "[notify new]\ntype = syslog\ngroup_wait = 0\n");
     passes("web", "a");
     notify_advance(&w, MINUTE);
     expect("120 new: passing web/a after 120s\n");

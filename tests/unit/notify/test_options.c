@@ -53,11 +53,11 @@ static void notify_options_match_the_specification(void **state)
         {"command", "", NULL, "/c a", NULL, NULL, "c", NULL, RELOADS},
         {"services", "", NULL, "web", "web, db-*", NULL, "a,,b", NULL, RELOADS},
         {"tags", "", NULL, "prod", "prod, v1*", NULL, "a,", NULL, RELOADS},
-        {"events", "", NULL, "critical", "Empty, back", NULL, "empty, full", NULL, RELOADS},
+        {"events", "", NULL, "critical", "Service_Down, service_up", NULL, "service_down, full", NULL, RELOADS},
         {"severity", "info", NULL, "warning", "critical", "", "error", NULL, RELOADS},
-        {"group", "30s", NULL, "0", "1h", "-1", "61m", NULL, RELOADS},
-        {"repeat", "4h", NULL, "0", "30d", "-1", "31d", NULL, RELOADS},
-        {"quiet", "", NULL, "22:00-07:00", "00:00-23:59", "07:00-07:00", "22:00-24:00", NULL, RELOADS},
+        {"group_wait", "30s", NULL, "0", "1h", "-1", "61m", NULL, RELOADS},
+        {"repeat_interval", "4h", NULL, "0", "30d", "-1", "31d", NULL, RELOADS},
+        {"quiet_hours", "", NULL, "22:00-07:00", "00:00-23:59", "07:00-07:00", "22:00-24:00", NULL, RELOADS},
     };
     config_check_section(&notify_section, OPTIONS(specs), required_keys);
 }
@@ -68,7 +68,7 @@ static void notifiers_have_what_their_type_needs(void **state)
         int line;
         const char *keys, *message;
     } cases[] = {
-        {1, "group = 1s", "[notify x] type: it must be given: mail, webhook, exec or syslog"},
+        {1, "group_wait = 1s", "[notify x] type: it must be given: mail, webhook, exec or syslog"},
         {1, "type = mail", "[notify x] to: mail needs somebody who gets it, as ops@example.com"},
         {1, "type = webhook", "[notify x] url: a webhook needs its address, as https://hooks.example.com/rollcall"},
         {1, "type = exec", "[notify x] command: exec needs a program, as /usr/local/bin/page-somebody"},
@@ -88,9 +88,9 @@ static void notifiers_have_what_their_type_needs(void **state)
         snprintf(message, sizeof(message), "t.conf:%d: %s", cases[i].line, cases[i].message);
         config_bad(text, message);
     }
-    struct config *c =
-        config_good("[notify a]\ntype = syslog\nevents = empty, back\nservices = web, db-*\nquiet = 22:00-07:30\n"
-                    "[notify b]\ntype = mail\nto = root\nserver = smtps://[::1]:465\n");
+    struct config *c = config_good("[notify a]\ntype = syslog\nevents = service_down, service_up\nservices = web, "
+                                   "db-*\nquiet_hours = 22:00-07:30\n"
+                                   "[notify b]\ntype = mail\nto = root\nserver = smtps://[::1]:465\n");
     assert_int_equal(notify_config_count(c), 2);
     assert_int_equal(notify_config(c)[0].events, 1 << 5 | 1 << 6);
     assert_string_equal(notify_config(c)[0].services[1], "db-*");

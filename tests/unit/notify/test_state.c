@@ -12,7 +12,7 @@
 #include "tests/unit/notify/notify_world.h"
 
 #define MINUTE 60000
-#define OPS    "[notify ops]\ntype = syslog\ngroup = 10s\nrepeat = 0\n"
+#define OPS    "[notify ops]\ntype = syslog\ngroup_wait = 10s\nrepeat_interval = 0\n"
 
 #define EXPIRY_MS 20000
 
@@ -107,7 +107,7 @@ static void a_change_of_the_leader_tells_nothing(void **state)
     notify_add(&w, "web", "a", 0);
     scene_report(&w.scene, "web", "a", CHECK_CRITICAL);
     notify_advance(&w, MINUTE);
-    assert_string_equal(notify_log(&w), "10 ops: empty web critical web/a\n");
+    assert_string_equal(notify_log(&w), "10 ops: service_down web critical web/a\n");
     for (int i = 1; i <= 5; i++) {
         notify_set_leader(&w, -1);
         notify_advance(&w, 5000);
@@ -117,7 +117,7 @@ static void a_change_of_the_leader_tells_nothing(void **state)
     assert_string_equal(notify_log(&w), "");
     scene_report(&w.scene, "web", "a", CHECK_PASSING);
     notify_advance(&w, MINUTE);
-    assert_string_equal(notify_log(&w), "395 ops: passing web/a after 385s back web after 385s\n");
+    assert_string_equal(notify_log(&w), "395 ops: passing web/a after 385s service_up web after 385s\n");
     notify_world_fini(&w);
 }
 
@@ -146,8 +146,8 @@ static void a_restart_tells_nothing_again(void **state)
     notify_advance(&w, MINUTE);
     const char *log = notify_log(&w);
     assert_non_null(strstr(log, "passing web/b after 63s"));
-    assert_non_null(strstr(log, "back web after 63s"));
-    assert_non_null(strstr(log, "gone db/a after"));
+    assert_non_null(strstr(log, "service_up web after 63s"));
+    assert_non_null(strstr(log, "removed db/a after"));
     assert_null(strstr(log, "critical"));
     notify_world_fini(&w);
 }
@@ -168,21 +168,21 @@ static void tags_are_known_again_after_a_restart(void **state)
     scene_add(&w.scene, "web", &a);
     scene_report(&w.scene, "web", "a", CHECK_CRITICAL);
     notify_advance(&w, MINUTE);
-    assert_string_equal(notify_log(&w), "18 ops: empty web critical web/a\n");
+    assert_string_equal(notify_log(&w), "18 ops: service_down web critical web/a\n");
     notify_world_fini(&w);
 }
 
 /* What was kept for one notifier is older than what was kept for another one, and than what the registry knows. */
 static void who_was_not_reached_before_a_restart_hears_how_things_are(void **state)
 {
-    notify_world_init(&w, 1, "[notify down]\ntype = syslog\ngroup = 10s\n" OPS);
+    notify_world_init(&w, 1, "[notify down]\ntype = syslog\ngroup_wait = 10s\n" OPS);
     notify_add(&w, "web", "a", 0);
     notify_add(&w, "web", "b", 0);
     w.down = "down";
     scene_report(&w.scene, "web", "a", CHECK_CRITICAL);
     scene_report(&w.scene, "web", "b", CHECK_CRITICAL);
     notify_advance(&w, MINUTE);
-    assert_string_equal(notify_log(&w), "10 ops: empty web critical web/a critical web/b\n");
+    assert_string_equal(notify_log(&w), "10 ops: service_down web critical web/a critical web/b\n");
     scene_report(&w.scene, "web", "a", CHECK_PASSING);
     notify_advance(&w, 1000);
     w.nodes[0].is_dead = true;
@@ -190,8 +190,9 @@ static void who_was_not_reached_before_a_restart_hears_how_things_are(void **sta
     notify_restart(&w, 0);
     w.down = NULL;
     notify_advance(&w, MINUTE);
-    assert_string_equal(notify_log(&w), "61 down: passing web/a after 60s back web after 60s passing web/b after 61s\n"
-                                        "71 ops: passing web/a after 60s back web after 60s passing web/b after 61s\n");
+    assert_string_equal(notify_log(&w),
+                        "61 down: passing web/a after 60s service_up web after 60s passing web/b after 61s\n"
+                        "71 ops: passing web/a after 60s service_up web after 60s passing web/b after 61s\n");
     notify_world_fini(&w);
 }
 
@@ -209,7 +210,7 @@ static void who_was_never_reached_hears_how_long_it_was(void **state)
     notify_restart(&w, 0);
     w.down = NULL;
     notify_advance(&w, MINUTE);
-    assert_string_equal(notify_log(&w), "80 ops: passing web/a after 20s back web after 20s\n");
+    assert_string_equal(notify_log(&w), "80 ops: passing web/a after 20s service_up web after 20s\n");
     notify_world_fini(&w);
 }
 
@@ -232,7 +233,7 @@ static void leases_that_end_one_after_the_other(void **state)
 
 static void what_lasts_is_repeated_whoever_leads(void **state)
 {
-    notify_world_init(&w, 2, "[notify ops]\ntype = syslog\ngroup = 10s\nrepeat = 1h\n");
+    notify_world_init(&w, 2, "[notify ops]\ntype = syslog\ngroup_wait = 10s\nrepeat_interval = 1h\n");
     notify_add(&w, "web", "a", 0);
     notify_add(&w, "web", "b", 0);
     scene_report(&w.scene, "web", "a", CHECK_CRITICAL);

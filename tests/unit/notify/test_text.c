@@ -273,8 +273,8 @@ static void json_to_the_byte(void **state)
         "{\"id\":\"00000000000004d2\",\"notifier\":\"ops\",\"sender\":\"node-a\",\"summary\":\"web: web-1 critical\","
         "\"time_us\":1797649230000000,\"severity\":\"warning\",\"repeat\":false,\"test\":false,\"services\":1,"
         "\"counts\":{\"critical\":1},\"events\":[{\"severity\":\"warning\",\"event\":\"critical\",\"service\":\"web\","
-        "\"id\":\"web-1\",\"why\":\"said \\\"no\\\"\\n\",\"number\":96,\"time_us\":1797649201000000,"
-        "\"served\":4,\"registered\":5,\"lasted_ms\":null,\"address\":\"10.0.0.5\",\"port\":8080,\"tags\":[\"eu\"],"
+        "\"id\":\"web-1\",\"reason\":\"said \\\"no\\\"\\n\",\"number\":96,\"time_us\":1797649201000000,"
+        "\"served\":4,\"registered\":5,\"duration_ms\":null,\"address\":\"10.0.0.5\",\"port\":8080,\"tags\":[\"eu\"],"
         "\"meta\":{\"owner\":\"team \\\"a\\\"\"}}]}");
     description_unref(d);
 }

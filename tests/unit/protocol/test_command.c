@@ -78,7 +78,8 @@ static void what_failed_is_shown(void **state)
            "*1\r\n%10\r\n" FIELD("$8\r\nseverity", "$4\r\ninfo") FIELD("$5\r\nevent", "$4\r\nback")
                FIELD("$7\r\nservice", "$3\r\nweb") FIELD("$2\r\nid", "_") FIELD("$3\r\nwhy", "$0\r\n")
                    FIELD("$6\r\nnumber", ":2013") FIELD("$7\r\ntime_us", ":1700000092000000")
-                       FIELD("$6\r\nserved", ":1") FIELD("$10\r\nregistered", ":1") FIELD("$9\r\nlasted_ms", ":92000"));
+                       FIELD("$6\r\nserved", ":1") FIELD("$10\r\nregistered", ":1")
+                           FIELD("$11\r\nduration_ms", ":92000"));
     expect("EVENTS COUNT 0\n", "*0\r\n");
     expect_start("EVENTS web FOR 1\n", "-BADARG argument 2 ");
     expect_start("EVENTS COUNT all\n", "-BADARG argument 2 ");
@@ -91,9 +92,9 @@ static void silences_are_listed(void **state)
     expect("SILENCE Db-* 2h \"a move\"\n", "+OK\r\n");
     expect("SILENCE web 30\n", "+OK\r\n");
     w.time.wall_us += 9000000;
-    expect("SILENCE\n", "*2\r\n%3\r\n" FIELD("$7\r\nservice", "$4\r\ndb-*") FIELD("$4\r\nleft", ":7191")
+    expect("SILENCE\n", "*2\r\n%3\r\n" FIELD("$7\r\nservice", "$4\r\ndb-*") FIELD("$9\r\nremaining", ":7191")
                             FIELD("$4\r\nnote", "$6\r\na move") "%3\r\n" FIELD("$7\r\nservice", "$3\r\nweb")
-                                FIELD("$4\r\nleft", ":21") FIELD("$4\r\nnote", "$0\r\n"));
+                                FIELD("$9\r\nremaining", ":21") FIELD("$4\r\nnote", "$0\r\n"));
     expect("SILENCE db-* 0\n", "+OK\r\n");
     expect_start("SILENCE\n", "*1\r\n");
     expect_start("SILENCE web\n", "-BADARG for how long?");
@@ -115,17 +116,18 @@ static void every_option_arrives(void **state)
                  "k2 \"v 2\" "
                  "PORT http 80 PORT stats 9/udp CHECK \"ttl 15s\"\n",
                  "*3\r\n$1\r\na\r\n:300\r\n");
-    expect("LIST web\n",
-           "*1\r\n*34\r\n$2\r\nid\r\n$1\r\na\r\n$7\r\naddress\r\n$20\r\n10.0.0.5,2001:db8::1\r\n$4\r\nport\r\n:8080\r\n"
-           "$5\r\nstate\r\n$8\r\nstarting\r\n$6\r\nserved\r\n:0\r\n$10\r\nstate_left\r\n:0\r\n$6\r\nweight\r\n:3\r\n$"
-           "8\r\npriority\r\n:2\r\n$4\r\ntags\r\n*2\r\n$2\r\nv1\r\n$4\r\nblue\r\n"
-           "$4\r\nmeta\r\n*4\r\n$1\r\nk\r\n$1\r\nv\r\n$2\r\nk2\r\n$3\r\nv 2\r\n"
-           "$5\r\nports\r\n*2\r\n*3\r\n$4\r\nhttp\r\n:80\r\n$3\r\ntcp\r\n*3\r\n$5\r\nstats\r\n:9\r\n$3\r\nudp\r\n"
-           "$5\r\nlease\r\n:300\r\n$8\r\nlease_ms\r\n:300000\r\n$4\r\nleft\r\n:300\r\n$10\r\nregistered\r\n:0\r\n"
-           "$8\r\nrevision\r\n:1001\r\n"
-           "$6\r\nchecks\r\n*1\r\n*10\r\n$5\r\ncheck\r\n$7\r\nttl "
-           "15s\r\n$4\r\nfrom\r\n$8\r\ninstance\r\n$6\r\nstatus\r\n$4\r\nnone\r\n$5\r\nsince\r\n:0\r\n"
-           "$6\r\noutput\r\n$-1\r\n");
+    expect(
+        "LIST web\n",
+        "*1\r\n*34\r\n$2\r\nid\r\n$1\r\na\r\n$7\r\naddress\r\n$20\r\n10.0.0.5,2001:db8::1\r\n$4\r\nport\r\n:8080\r\n"
+        "$5\r\nstate\r\n$8\r\nstarting\r\n$6\r\nserved\r\n:0\r\n$15\r\nstate_remaining\r\n:0\r\n$6\r\nweight\r\n:3\r\n$"
+        "8\r\npriority\r\n:2\r\n$4\r\ntags\r\n*2\r\n$2\r\nv1\r\n$4\r\nblue\r\n"
+        "$4\r\nmeta\r\n*4\r\n$1\r\nk\r\n$1\r\nv\r\n$2\r\nk2\r\n$3\r\nv 2\r\n"
+        "$5\r\nports\r\n*2\r\n*3\r\n$4\r\nhttp\r\n:80\r\n$3\r\ntcp\r\n*3\r\n$5\r\nstats\r\n:9\r\n$3\r\nudp\r\n"
+        "$5\r\nlease\r\n:300\r\n$8\r\nlease_ms\r\n:300000\r\n$9\r\nremaining\r\n:300\r\n$10\r\nregistered\r\n:0\r\n"
+        "$8\r\nrevision\r\n:1001\r\n"
+        "$6\r\nchecks\r\n*1\r\n*10\r\n$5\r\ncheck\r\n$7\r\nttl "
+        "15s\r\n$4\r\nfrom\r\n$8\r\ninstance\r\n$6\r\nstatus\r\n$4\r\nnone\r\n$5\r\nsince\r\n:0\r\n"
+        "$6\r\noutput\r\n$-1\r\n");
     expect("REPORT web a PASSING \"all is well\"\n", "+OK\r\n");
     expect_has("LIST web\n", "$5\r\nstate\r\n$7\r\npassing\r\n");
     expect_has("LIST web\n", "$11\r\nall is well\r\n");
@@ -150,14 +152,14 @@ static void a_lease_is_told_in_whole_seconds(void **state)
 {
     expect("REGISTER web 10.0.0.5 80 ID a TTL 1500ms\n", "*3\r\n$1\r\na\r\n:2\r\n:1001\r\n");
     protocol_advance(&w, 1000);
-    expect_has("LIST web\n", "$4\r\nleft\r\n:1\r\n");
+    expect_has("LIST web\n", "$9\r\nremaining\r\n:1\r\n");
     expect("RENEW web a\n", ":2\r\n");
 }
 
 static void permanent_instances_have_no_end(void **state)
 {
     expect("REGISTER web 10.0.0.5 80 ID a TTL 0\n", "*3\r\n$1\r\na\r\n:0\r\n:1001\r\n");
-    expect_has("LIST web\n", "$5\r\nlease\r\n:0\r\n$8\r\nlease_ms\r\n:0\r\n$4\r\nleft\r\n$-1\r\n");
+    expect_has("LIST web\n", "$5\r\nlease\r\n:0\r\n$8\r\nlease_ms\r\n:0\r\n$9\r\nremaining\r\n$-1\r\n");
     w.options.allow_permanent = false;
     expect_start("REGISTER web 10.0.0.6 80 TTL 0\n", "-BADARG TTL 0 (permanent) needs allow_permanent");
 }
@@ -172,7 +174,7 @@ static void services_are_listed_with_their_states(void **state)
            "$8\r\nstarting\r\n:1\r\n$7\r\npassing\r\n:1\r\n$7\r\nwarning\r\n:0\r\n$8\r\ncritical\r\n:0\r\n$"
            "8\r\ndraining\r\n:0\r\n"
            "$11\r\nmaintenance\r\n:0\r\n$4\r\nheld\r\n:0\r\n$4\r\nlost\r\n:0\r\n$8\r\nrevision\r\n:1002\r\n$"
-           "5\r\nguard\r\n:0\r\n");
+           "10\r\nprotection\r\n:0\r\n");
     expect("LIST nobody\n", "*0\r\n");
     expect_start("LIST user_service CONSISTENT\n", "*2\r\n");
     expect_start("LIST CONSISTENT\n", "*1\r\n*26\r\n");
