@@ -59,7 +59,7 @@ static void answer(int fd, const char *name)
     char body[256], text[512];
     int body_len, len;
 
-    body_len = snprintf(body, sizeof(body), is_ill ? "%.100s is ill\n" : "hello from %.100s\n", name);
+    body_len = snprintf(body, sizeof(body), is_ill ? "%.100s is unhealthy\n" : "hello from %.100s\n", name);
     len = snprintf(text, sizeof(text), "HTTP/1.1 %s\r\nContent-Length: %d\r\nConnection: close\r\n\r\n%s",
                    is_ill ? "503 Service Unavailable" : "200 OK", body_len, body);
     if (send(fd, text, (size_t)len, MSG_NOSIGNAL) < 0)

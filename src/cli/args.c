@@ -11,11 +11,13 @@
 
 const struct arg_row args_everywhere[] = {
     {ARGS_SERVER, 's', "server", "ADDRESS",
-     "the server: host:port, [v6]:port or unix:/path; several with commas (ROLLCALL_SERVER; 127.0.0.1:5380)"},
+     "server address: host:port, [v6]:port or unix:/path; separate cluster nodes with commas (default: "
+     "$ROLLCALL_SERVER or 127.0.0.1:5380)"},
     {ARGS_JSON, 0, "json", NULL, "print JSON"},
-    {ARGS_PASSWORD_FILE, 0, "password-file", "FILE", "the password is this file's first line (ROLLCALL_PASSWORD_FILE)"},
-    {ARGS_TIMEOUT, 0, "timeout", "DURATION", "how long to wait for the server (5s)"},
-    {ARGS_HELP, 'h', "help", NULL, "explain"},
+    {ARGS_PASSWORD_FILE, 0, "password-file", "FILE",
+     "read the password from the first line of FILE (default: $ROLLCALL_PASSWORD_FILE)"},
+    {ARGS_TIMEOUT, 0, "timeout", "DURATION", "timeout for connecting and for each reply (default: 5s)"},
+    {ARGS_HELP, 'h', "help", NULL, "show this help"},
     {ARGS_VERSION, 0, "version", NULL, "print the version"},
     {0, 0, NULL, NULL, NULL},
 };
@@ -58,7 +60,7 @@ static const struct arg_row *fail_unknown(struct args *a, const char *word)
     if (nearest_best(&near) != NULL)
         fprintf(stderr, "rollcall: unknown option %s; did you mean --%s?\n", word, nearest_best(&near));
     else
-        fprintf(stderr, "rollcall: unknown option %s; --help lists what there is\n", word);
+        fprintf(stderr, "rollcall: unknown option %s; use --help to list the options\n", word);
     a->failed = true;
     return NULL;
 }
@@ -87,7 +89,7 @@ static const struct arg_row *check_option(struct args *a, const struct getopt_ta
     if (i == t->n || !is_exact(t->rows[i], word))
         return fail_unknown(a, word);
     if (is_error)
-        return fail_value(a, t->rows[i], code == ':' ? "lacks its value, " : "takes no value");
+        return fail_value(a, t->rows[i], code == ':' ? "requires a value: " : "takes no value");
     a->value = optarg;
     return t->rows[i];
 }

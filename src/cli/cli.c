@@ -33,7 +33,7 @@ int cli_usage(const struct cli *cli, const char *fmt, ...)
     va_start(args, fmt);
     fprintf(stderr, "rollcall %s: ", cli->verb->name);
     vfprintf(stderr, fmt, args);
-    fprintf(stderr, "\nusage: rollcall %s %s\n", cli->verb->name, cli->verb->usage);
+    fprintf(stderr, " (usage: rollcall %s %s)\n", cli->verb->name, cli->verb->usage);
     va_end(args);
     return CLI_USAGE;
 }
@@ -63,13 +63,13 @@ static void print_options(const struct arg_row *rows)
 
 void cli_print_overview(void)
 {
-    printf("usage: rollcall [-s ADDRESS] [--json] VERB ...\n\n");
+    printf("usage: rollcall [-s ADDRESS] [--json] COMMAND ...\n\n");
     for (const struct verb *v = verb_table; v->name != NULL; v++)
         printf("  %-11s %s\n", v->name, v->summary);
-    printf("\noptions of every verb:\n");
+    printf("\nglobal options:\n");
     print_options(args_everywhere);
-    printf(
-        "\n`rollcall help VERB` explains a verb. Exit status: 0 done, 1 the server said no, 2 usage, 3 no server.\n");
+    printf("\nRun `rollcall help COMMAND` for details of a command.\n"
+           "Exit status: 0 success, 1 request failed, 2 usage error, 3 server unreachable.\n");
 }
 
 void cli_print_verb(const struct verb *v)
@@ -81,7 +81,7 @@ void cli_print_verb(const struct verb *v)
         printf("\noptions:\n");
         print_options(v->options);
     }
-    printf("\noptions of every verb:\n");
+    printf("\nglobal options:\n");
     print_options(args_everywhere);
 }
 
@@ -95,9 +95,9 @@ const struct verb *cli_find_verb(const char *name)
         nearest_offer(&near, v->name);
     }
     if (nearest_best(&near) != NULL)
-        (void)cli_fail(CLI_USAGE, "unknown verb \"%s\"; did you mean \"%s\"?", name, nearest_best(&near));
+        (void)cli_fail(CLI_USAGE, "unknown command \"%s\"; did you mean \"%s\"?", name, nearest_best(&near));
     else
-        (void)cli_fail(CLI_USAGE, "unknown verb \"%s\"; `rollcall help` lists what there is", name);
+        (void)cli_fail(CLI_USAGE, "unknown command \"%s\"; run `rollcall help` to list the commands", name);
     return NULL;
 }
 
@@ -107,7 +107,8 @@ static bool timeout_set(struct cli *cli, const char *value)
 {
     uint64_t ms;
     if (duration_parse(value, &ms) != 0 || ms == 0 || ms > TIMEOUT_MAX_MS) {
-        (void)cli_fail(CLI_USAGE, "--timeout \"%s\" should be a duration, as 500ms or 5s, up to 1h", value);
+        (void)cli_fail(CLI_USAGE, "invalid --timeout \"%s\": expected a duration such as 500ms or 5s, at most 1h",
+                       value);
         return false;
     }
     cli->client.timeout_ms = (uint32_t)ms;
@@ -152,6 +153,25 @@ const struct arg_row *cli_next(struct cli *cli, struct args *a)
     return NULL;
 }
 
+/* Describes the required operand at `index` (from 0) of a usage string. Bracketed parts are optional and skipped. */
+static const char *operand_description(const char *usage, int index)
+{
+    static const struct {
+        const char *prefix, *description;
+    } operands[] = {{"SERVICE", "service name"}, {"ID", "instance ID"},        {"ADDRESS", "address"}, {"PORT", "port"},
+                    {"FILE", "file name"},       {"passing|", "health status"}};
+    int depth = 0;
+    for (const char *at = usage; *at != '\0'; at++) {
+        depth += (*at == '[') - (*at == ']');
+        if (depth > 0 || (at > usage && at[-1] != ' ') || index-- != 0)
+            continue;
+        for (size_t i = 0; i < sizeof(operands) / sizeof(operands[0]); i++)
+            if (strncmp(at, operands[i].prefix, strlen(operands[i].prefix)) == 0)
+                return operands[i].description;
+    }
+    return "argument";
+}
+
 int cli_words(struct cli *cli, struct args *a, int min, int max)
 {
     while (cli_next(cli, a) != NULL)
@@ -159,9 +179,9 @@ int cli_words(struct cli *cli, struct args *a, int min, int max)
     if (a->failed)
         return CLI_USAGE;
     if (a->n_words < min)
-        return cli_usage(cli, "something is missing");
+        return cli_usage(cli, "missing %s", operand_description(cli->verb->usage, a->n_words));
     if (a->n_words > max)
-        return cli_usage(cli, "\"%s\" is too much", a->words[max]);
+        return cli_usage(cli, "unexpected argument \"%s\"", a->words[max]);
     return CLI_OK;
 }
 
@@ -173,7 +193,7 @@ static int check_reply(struct reply *r)
         return CLI_OK;
     int status = cli_fail(CLI_REFUSED, "%s", r->text);
     if (strncmp(r->text, "NOAUTH", 6) == 0)
-        fputs("rollcall: --password-file or ROLLCALL_PASSWORD_FILE names a file with the password\n", stderr);
+        fputs("rollcall: specify a password file with --password-file or ROLLCALL_PASSWORD_FILE\n", stderr);
     reply_fini(r);
     return status;
 }
@@ -189,7 +209,7 @@ int cli_expect(struct reply *r, enum reply_type type, size_t n)
     if (r->type == type && (type != REPLY_LIST || r->n >= n))
         return CLI_OK;
     reply_fini(r);
-    return cli_fail(CLI_UNREACHABLE, "the server's answer has another form than this version of rollcall knows");
+    return cli_fail(CLI_UNREACHABLE, "unexpected reply format; check that the client and server versions match");
 }
 
 /* A node of a cluster may be silent, or unable to promise anything, when another one is not. */

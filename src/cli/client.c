@@ -53,7 +53,7 @@ static int wait_for(struct client_wait *w, int fd, short events, struct err *e)
         if (n > 0)
             wait_hurry(w);
         else if (n == 0)
-            return err_set(e, ERR_IO, "no answer in time");
+            return err_set(e, ERR_IO, "timed out");
         else if (errno != EINTR)
             return err_set(e, ERR_IO, "%s", strerror(errno));
     }
@@ -123,7 +123,7 @@ static int connect_host(const char *host, const char *port, struct client_wait *
     int failure = getaddrinfo(host, port, &hints, &found);
     if (failure != 0)
         return err_set(e, failure == EAI_SERVICE ? ERR_BADARG : ERR_IO, "%s",
-                       failure == EAI_SERVICE ? "the port should be a number up to 65535" : gai_strerror(failure));
+                       failure == EAI_SERVICE ? "the port must be a number up to 65535" : gai_strerror(failure));
     int rc = ERR_IO;
     for (struct addrinfo *at = found; at != NULL && rc < 0; at = at->ai_next)
         rc = connect_to(at->ai_addr, at->ai_addrlen, w, e);
@@ -144,7 +144,7 @@ static int connect_unix(const char *path, struct client_wait *w, struct err *e)
 {
     struct sockaddr_un address = {.sun_family = AF_UNIX};
     if (path[0] == '\0' || strlen(path) >= sizeof(address.sun_path))
-        return err_set(e, ERR_BADARG, "the path of a Unix socket has 1 to %zu bytes", sizeof(address.sun_path) - 1);
+        return err_set(e, ERR_BADARG, "a Unix socket path must be 1 to %zu bytes long", sizeof(address.sun_path) - 1);
     strcpy(address.sun_path, path);
     return connect_to((const struct sockaddr *)&address, sizeof(address), w, e);
 }
@@ -182,7 +182,7 @@ static int connect_server(const char *server, struct client_wait *w, struct err 
     if (server[0] == '[') {
         const char *close = strchr(server, ']');
         if (close == NULL || (close[1] != '\0' && close[1] != ':'))
-            return err_set(e, ERR_BADARG, "should be host:port, [v6]:port or unix:/path");
+            return err_set(e, ERR_BADARG, "expected host:port, [v6]:port or unix:/path");
         begin = server + 1;
         end = close;
         port = close[1] == ':' ? close + 2 : port;
@@ -192,7 +192,7 @@ static int connect_server(const char *server, struct client_wait *w, struct err 
     }
     size_t len = (size_t)(end - begin);
     if (len == 0 || len >= sizeof(host))
-        return err_set(e, ERR_BADARG, "should be host:port, [v6]:port or unix:/path");
+        return err_set(e, ERR_BADARG, "expected host:port, [v6]:port or unix:/path");
     memcpy(host, begin, len);
     host[len] = '\0';
     return connect_host(host, port, w, e);
@@ -230,7 +230,8 @@ static int password_read(const char *path, char out[PASSWORD_MAX], struct err *e
 {
     FILE *file = fopen(path, "re");
     if (file == NULL || fgets(out, PASSWORD_MAX, file) == NULL) {
-        int rc = err_set(e, ERR_BADARG, "the password file %s: %s", path, file == NULL ? strerror(errno) : "is empty");
+        int rc = err_set(e, ERR_BADARG, "cannot read the password file %s: %s", path,
+                         file == NULL ? strerror(errno) : "the file is empty");
         if (file != NULL)
             fclose(file);
         return rc;
@@ -278,7 +279,8 @@ int client_open(struct client *c, struct err *e)
     client_close(c);
     int fd = connect_any(c, &why);
     if (fd < 0)
-        return err_set(e, fd, fd == ERR_BADARG ? "the server \"%s\": %s" : "cannot reach rollcalld at %s: %s",
+        return err_set(e, fd,
+                       fd == ERR_BADARG ? "invalid server address \"%s\": %s" : "cannot reach rollcalld at %s: %s",
                        c->options->server, why.text);
     c->fd = fd;
     reply_source_init(&c->source, source_read, c);
@@ -296,7 +298,7 @@ static const char *hint_at_port(const struct client *c, const char *server)
     bool is_usual = !has_port || strcmp(colon + 1, CLIENT_DEFAULT_PORT) == 0;
     bool has_spoken = c->source.end > 0;
     return is_usual || has_spoken ? ""
-                                  : "; is that its port for registrations, " CLIENT_DEFAULT_PORT " unless changed?";
+                                  : "; check that this is the registration port (default: " CLIENT_DEFAULT_PORT ")";
 }
 
 static int call_failed(struct client *c, int rc, const struct err *why, struct err *e)

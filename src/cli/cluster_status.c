@@ -114,14 +114,16 @@ static void warn_member(const struct cluster_figures *f, const char *member, voi
     long long used = figure_number(member, "db_bytes");
     figure_text(member, "endpoint", name);
     if (figure_text(member, "failing", failing)[0] != '\0')
-        snprintf(text, sizeof(text), "etcd %s does not answer (`systemctl start etcd` on its host): %s", name, failing);
+        snprintf(text, sizeof(text), "etcd %s is not responding (run `systemctl start etcd` on its host): %s", name,
+                 failing);
     else if (figure_number(member, "no_space") != 0)
         snprintf(text, sizeof(text),
-                 "etcd %s takes no writes, its quota is used up: compact, `etcdctl defrag`, `etcdctl alarm disarm`",
+                 "etcd %s has exceeded its quota and rejects writes; compact it, then run `etcdctl defrag` and "
+                 "`etcdctl alarm disarm`",
                  name);
     else if (f->quota > 0 && used * 100 >= f->quota * CLUSTER_SCARCE_PERCENT)
         snprintf(text, sizeof(text),
-                 "etcd %s has used %lld %% of its quota; at 100 %% it takes no writes: `etcdctl defrag`", name,
+                 "etcd %s has used %lld %% of its quota and will reject writes at 100 %%; run `etcdctl defrag`", name,
                  used * 100 / f->quota);
     else
         return;
@@ -131,8 +133,8 @@ static void warn_member(const struct cluster_figures *f, const char *member, voi
 void cluster_figures_warn(const struct cluster_figures *f, void (*tell)(void *arg, const char *text), void *arg)
 {
     if (f->compact_s == 0)
-        tell(arg, "no node compacts etcd ([etcd] compact = 0): it grows until it stops, unless it was started with "
-                  "--auto-compaction-retention");
+        tell(arg, "etcd compaction is disabled ([etcd] compact = 0); the database will exceed its quota unless etcd "
+                  "runs with --auto-compaction-retention");
     for (size_t i = 0; i < f->members.n; i++)
         warn_member(f, f->members.items[i], tell, arg);
 }
@@ -164,7 +166,7 @@ static void write_nodes(const struct figure_items *nodes, struct buf *out)
         const char *node = nodes->items[i];
         screen_cell(&t, figure_text(node, "name", text));
         screen_cell(&t, figure_text(node, "address", text));
-        screen_cell(&t, figure_number(node, "live") == 0     ? "gone"
+        screen_cell(&t, figure_number(node, "live") == 0     ? "down"
                         : figure_number(node, "leader") != 0 ? "live, leader"
                                                              : "live");
         screen_cell_number(&t, figure_number(node, "instances"));
@@ -181,7 +183,7 @@ static void megabytes(struct screen_table *t, long long bytes)
 
 static void write_members(const struct cluster_figures *f, struct buf *out)
 {
-    static const char *const heads[] = {"ETCD", "VERSION", "STATE", "SIZE", "IN USE", "OF QUOTA"};
+    static const char *const heads[] = {"ETCD", "VERSION", "STATE", "SIZE", "IN USE", "QUOTA USED"};
     char text[FIGURE_TEXT_MAX];
     struct screen_table t;
     screen_table_init(&t, sizeof(heads) / sizeof(heads[0]), false);
@@ -192,7 +194,7 @@ static void write_members(const struct cluster_figures *f, struct buf *out)
         screen_cell(&t, figure_text(member, "endpoint", text));
         screen_cell(&t, figure_text(member, "version", text));
         bool is_failing = figure_text(member, "failing", text)[0] != '\0';
-        screen_cell(&t, is_failing ? "no answer" : figure_number(member, "leader") != 0 ? "leader" : "follower");
+        screen_cell(&t, is_failing ? "unreachable" : figure_number(member, "leader") != 0 ? "leader" : "follower");
         megabytes(&t, size);
         megabytes(&t, figure_number(member, "db_in_use_bytes"));
         snprintf(text, sizeof(text), "%lld %%", f->quota > 0 ? size * 100 / f->quota : 0);

@@ -36,7 +36,7 @@ void keeper_init(struct keeper *k, struct cli *cli, const struct registration *r
 static int lost(struct keeper *k, const char *why)
 {
     if (k->backoff.ms == 0)
-        (void)cli_fail(CLI_UNREACHABLE, "%s; trying again", why);
+        (void)cli_fail(CLI_UNREACHABLE, "%s; retrying", why);
     k->is_registered = false;
     k->next_ms = clock_mono_ms() + backoff_next_ms(&k->backoff);
     return CLI_OK;

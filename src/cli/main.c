@@ -31,7 +31,7 @@ static int run(struct cli *cli, int argc, char **argv)
     if (a.failed)
         return CLI_USAGE;
     if (a.at == a.argc)
-        return cli_fail(CLI_USAGE, "a verb is missing; `rollcall help` lists what there is");
+        return cli_fail(CLI_USAGE, "missing command; run `rollcall help` to list the commands");
     if (strcmp(a.argv[a.at], "help") == 0)
         return help(&a);
     cli->verb = cli_find_verb(a.argv[a.at]);

@@ -32,7 +32,7 @@ int origin_read(struct client *c, struct origin *out, struct err *e)
     } else if (r.type == REPLY_ERROR) {
         rc = err_set(e, strncmp(r.text, "NOAUTH", 6) == 0 ? ERR_NOAUTH : ERR_UNAVAILABLE, "%s", r.text);
     } else {
-        rc = err_set(e, ERR_FORMAT, "the server's answer to INFO is no text");
+        rc = err_set(e, ERR_FORMAT, "invalid reply to INFO: expected a string");
     }
     reply_fini(&r);
     return rc;

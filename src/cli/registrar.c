@@ -38,7 +38,8 @@ static int read_all(const char *path, struct buf *out)
     if (ferror(file))
         status = cli_fail(CLI_REFUSED, "cannot read %s: %s", path, strerror(errno));
     else if (out->failed)
-        status = cli_fail(CLI_REFUSED, "%s has more than %llu MiB", path, (unsigned long long)(FILE_MAX >> 20));
+        status = cli_fail(CLI_REFUSED, "cannot read %s: the file is larger than %llu MiB", path,
+                          (unsigned long long)(FILE_MAX >> 20));
     if (!is_stdin)
         fclose(file);
     return status;
@@ -83,8 +84,10 @@ static int check_words(const struct registrar *r)
         ATTRIBUTE_FOREACH (id)
             n += (attribute_table[id].type == ATTR_MAP ? 3 : 2) * attribute_count(d, id);
         if (n > WORDS_MAX)
-            return cli_fail(CLI_REFUSED, "%s:%u: %s %s: its tags, metadata, ports and checks have more than %d words",
-                            r->label, item->line, item->service, d->id, WORDS_MAX);
+            return cli_fail(
+                CLI_REFUSED,
+                "%s:%u: %s %s: too many tags, metadata entries, ports and checks (REGISTER is limited to %d arguments)",
+                r->label, item->line, item->service, d->id, WORDS_MAX);
     }
     return CLI_OK;
 }
@@ -159,7 +162,7 @@ static int take_registration(struct registrar *r, const struct service_file_item
         return CLI_OK;
     }
     if (reply->type != REPLY_ERROR)
-        return cli_fail(CLI_UNREACHABLE, "the server's answer to REGISTER is none that rollcalld gives");
+        return cli_fail(CLI_UNREACHABLE, "invalid reply to REGISTER; check that the server is rollcalld");
     if (strncmp(reply->text, "NOAUTH", 6) == 0)
         return cli_fail(CLI_REFUSED, "%s", reply->text);
     say_refusal(r, item, reply->text);
@@ -214,6 +217,6 @@ int registrar_run(struct registrar *r, struct client *c)
 int registrar_end(const struct registrar *r)
 {
     if (r->n_refused > SAID_MAX)
-        (void)cli_fail(CLI_REFUSED, "%zu more were refused", r->n_refused - SAID_MAX);
+        (void)cli_fail(CLI_REFUSED, "the server rejected %zu more instances", r->n_refused - SAID_MAX);
     return r->n_refused > 0 ? CLI_REFUSED : CLI_OK;
 }

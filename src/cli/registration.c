@@ -8,7 +8,7 @@ int registration_option(const struct cli *cli, struct registration *r, const str
     const struct attribute *a = &attribute_table[row->key - REGISTRATION_KEY(0)];
     char *equals = a->type == ATTR_MAP ? strchr(value, '=') : NULL;
     if (a->type == ATTR_MAP && (equals == NULL || equals == value))
-        return cli_usage(cli, "--%s \"%s\" should be %s", row->name, value, row->value);
+        return cli_usage(cli, "invalid --%s \"%s\": expected %s", row->name, value, row->value);
     if (r->n_options + 3 > CLIENT_WORDS_MAX)
         return cli_usage(cli, "too many options");
     r->options[r->n_options++] = a->keyword;

@@ -33,7 +33,7 @@ static int fill(struct reply_source *s, struct err *e)
 
 static int bad(struct err *e)
 {
-    return err_set(e, ERR_FORMAT, "the answer is not of the rollcall protocol; is that rollcalld?");
+    return err_set(e, ERR_FORMAT, "invalid protocol reply; check that the server is rollcalld");
 }
 
 /* A line without its CR LF; NUL-terminated, owned by the caller. */

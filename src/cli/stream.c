@@ -63,7 +63,7 @@ int stream_run(struct stream *s)
         if (!was_connected)
             return cli_fail_err(&e);
         if (s->has_seen) {
-            (void)cli_fail(status, "%s; connecting again", e.text);
+            (void)cli_fail(status, "%s; reconnecting", e.text);
             backoff.ms = 0;
         }
         uint32_t pause_ms = backoff_next_ms(&backoff);

@@ -20,32 +20,32 @@
  *     further members of struct attribute */
 /* clang-format off */
 #define ATTRIBUTE_TABLE(ONE, MANY) \
-    ONE(WEIGHT, weight, "WEIGHT n", "weight", "N", "its share of the load, 1 to 65535 (1)", \
+    ONE(WEIGHT, weight, "WEIGHT n", "weight", "N", "relative load balancing weight, 1 to 65535 (default: 1)", \
         .type = ATTR_NUMBER, .min = 1, .max = 65535, .fallback = 1, .member = offsetof(struct description, weight)) \
-    ONE(PRIORITY, priority, "PRIORITY n", "priority", "N", "0 to 65535, the lowest is used first (0)", \
+    ONE(PRIORITY, priority, "PRIORITY n", "priority", "N", "SRV priority, 0 to 65535; lower is preferred (default: 0)", \
         .type = ATTR_NUMBER, .max = 65535, .member = offsetof(struct description, priority)) \
-    MANY(TAG, tags, "TAG t", "tag", "TAG", "a tag; may be repeated", \
+    MANY(TAG, tags, "TAG t", "tag", "TAG", "add a tag; repeatable", \
         .type = ATTR_LIST, .stored_as = "tag", .is_listed_empty = true) \
-    MANY(META, meta, "META k v", "meta", "KEY=VALUE", "metadata; may be repeated", \
+    MANY(META, meta, "META k v", "meta", "KEY=VALUE", "add a metadata entry; repeatable", \
         .type = ATTR_MAP, .stored_as = "meta", .separator = "=", .is_listed_empty = true) \
-    MANY(PORT, ports, "PORT name number[/udp]", "named-port", "NAME=N[/udp]", "a further port; may be repeated", \
+    MANY(PORT, ports, "PORT name number[/udp]", "named-port", "NAME=N[/udp]", "add a named port; repeatable", \
         .type = ATTR_MAP, .stored_as = "port", .separator = " ", .is_listed_empty = true) \
     MANY(CHECK, checks, "CHECK spec", "check", "SPEC", \
-        "a health check, as \"http://:8080/healthz interval=10s\"; may be repeated", \
+        "add a health check, such as \"http://:8080/healthz interval=10s\"; repeatable", \
         .type = ATTR_LIST, .stored_as = "check") \
-    ONE(REGION, region, "REGION name", "region", "REGION", "where it runs: clients there are sent to it first", \
+    ONE(REGION, region, "REGION name", "region", "REGION", "region of the instance; clients prefer their own region", \
         .type = ATTR_STRING, .validate = region_name_check, .is_folded = true) \
     MANY(ADDR, region_addresses, "ADDR region address", "addr", "REGION=ADDRESS", \
-        "how clients of that region reach it, behind NAT; may be repeated", \
+        "address to return to clients in REGION, for example a NAT address; repeatable", \
         .type = ATTR_MAP, .stored_as = "addr", .separator = " ")
 
 /* All options of REGISTER. ID, TTL and SESSION are parsed like attributes, but each interface treats them specially. */
 #define REGISTER_OPTIONS(ONE, MANY) \
-    ONE(ID, id, "ID id", "id", "ID", "the instance's id (made from address and port)", .type = ATTR_STRING) \
+    ONE(ID, id, "ID id", "id", "ID", "instance ID (default: derived from the address and port)", .type = ATTR_STRING) \
     ONE(TTL, ttl, "TTL duration", "ttl", "DURATION", \
-        "the lease, as 30s (the server's default); 0: until deregistered", .type = ATTR_STRING) \
+        "lease duration, such as 30s; 0 is permanent (default: set by the server)", .type = ATTR_STRING) \
     ATTRIBUTE_TABLE(ONE, MANY) \
-    ONE(SESSION, session, "SESSION", "session", NULL, "cut the lease short when the connection ends", .type = ATTR_FLAG)
+    ONE(SESSION, session, "SESSION", "session", NULL, "shorten the lease when the connection closes", .type = ATTR_FLAG)
 /* clang-format on */
 
 #define ATTRIBUTE_SKIP(...)

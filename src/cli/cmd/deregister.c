@@ -6,7 +6,7 @@
 enum { KEY_HOLD = 1 };
 
 const struct arg_row deregister_options[] = {
-    {KEY_HOLD, 0, "hold", "DURATION", "keep the id from registering again for that long"},
+    {KEY_HOLD, 0, "hold", "DURATION", "block re-registration of this instance ID for DURATION"},
     {0, 0, NULL, NULL, NULL},
 };
 

@@ -14,10 +14,10 @@
 enum { KEY_DNS = 1, KEY_DOMAIN, KEY_ROOT, KEY_SNIPPET };
 
 const struct arg_row doctor_options[] = {
-    {KEY_DNS, 0, "dns", "ADDRESS", "where the server answers DNS; it is then asked nothing else"},
-    {KEY_DOMAIN, 0, "domain", "NAME", "its domain (what the server says, or service.local)"},
-    {KEY_ROOT, 0, "root", "DIR", "look at the files below DIR, for example of a container"},
-    {KEY_SNIPPET, 0, "snippet", "PROGRAM", "only print the file that makes a resolver ask the server"},
+    {KEY_DNS, 0, "dns", "ADDRESS", "DNS address of the server; skips the checks that use the registration port"},
+    {KEY_DOMAIN, 0, "domain", "NAME", "service domain to check (default: the server's domain, or service.local)"},
+    {KEY_ROOT, 0, "root", "DIR", "read the system files under DIR, such as a container's root directory"},
+    {KEY_SNIPPET, 0, "snippet", "PROGRAM", "print the configuration that makes PROGRAM query rollcalld, and exit"},
     {0, 0, NULL, NULL, NULL},
 };
 
@@ -72,15 +72,17 @@ static int prepare_resolv_conf(struct doctor *d)
     if (strcmp(d->port, "53") != 0) {
         doctor_advise_listen(d, d->address);
         return cli_fail(CLI_REFUSED,
-                        "resolv.conf knows no ports, and rollcalld answers on port %s; first let it answer "
-                        "on port 53, too:\n%s",
+                        "resolv.conf cannot specify a port, and rollcalld listens on port %s; first configure it to "
+                        "also listen on port 53:\n"
+                        "%s",
                         d->port, buf_cstr(&d->advice));
     }
     read_resolv_conf(d);
     doctor_find_upstreams(d, upstreams);
     doctor_config_path(d, path);
     if (upstreams[0] != '\0')
-        buf_printf(&d->advice, "# First: upstreams = %s in [forward] of %s, and restart rollcalld\n", upstreams, path);
+        buf_printf(&d->advice, "# First: set upstreams = %s in [forward] of %s, and restart rollcalld\n", upstreams,
+                   path);
     return CLI_OK;
 }
 
@@ -93,7 +95,7 @@ static int print_snippet(struct doctor *d, const char *name)
     int status = CLI_OK;
     if (!snippet_find(name, &text)) {
         snippet_names(&text);
-        status = cli_usage(d->cli, "there is no snippet for \"%s\"; there are %s", name, buf_cstr(&text));
+        status = cli_usage(d->cli, "unknown snippet \"%s\": expected one of %s", name, buf_cstr(&text));
     } else if (doctor_find_server(d, &e) != 0) {
         status = cli_fail_err(&e);
     } else if (!is_alone || (status = prepare_resolv_conf(d)) == CLI_OK) {
@@ -113,7 +115,7 @@ static int take_name(const struct cli *cli, const char *text, char out[DOCTOR_NA
     if (dns_name_parse(text, &name, &e) != 0)
         return cli_usage(cli, "%s", e.text);
     if (name.len == 1 || len >= DOCTOR_NAME_MAX)
-        return cli_usage(cli, "\"%s\" should be a name, as web or web.service.local", text);
+        return cli_usage(cli, "invalid name \"%s\": expected a name such as web or web.service.local", text);
     snprintf(out, DOCTOR_NAME_MAX, "%.*s", (int)(len - (text[len - 1] == '.')), text);
     return CLI_OK;
 }
@@ -132,11 +134,11 @@ static int read_command_line(struct doctor *d, struct cli *cli, struct args *a, 
         else if (row->key == KEY_DOMAIN)
             status = take_name(cli, a->value, d->domain);
         else if (!doctor_split_address(a->value, strlen(a->value), d->address, d->port))
-            status = cli_usage(cli, "--dns \"%s\" should be an address, with or without a port", a->value);
+            status = cli_usage(cli, "invalid --dns \"%s\": expected an IP address with an optional port", a->value);
     if (status == CLI_OK)
         status = cli_words(cli, a, 0, 1);
     if (status == CLI_OK && d->root[0] != '\0' && access(d->root, X_OK) != 0)
-        status = cli_usage(cli, "--root %s: %s", d->root, strerror(errno));
+        status = cli_usage(cli, "cannot access --root %s: %s", d->root, strerror(errno));
     if (status == CLI_OK && a->n_words > 0)
         status = take_name(cli, a->words[0], wanted);
     d->wanted = a->n_words > 0 ? wanted : NULL;

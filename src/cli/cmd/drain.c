@@ -8,8 +8,8 @@
 enum { KEY_OFF = 1, KEY_WAIT };
 
 const struct arg_row drain_options[] = {
-    {KEY_OFF, 0, "off", NULL, "serve it again"},
-    {KEY_WAIT, 'w', "wait", NULL, "return when it is safe to stop it"},
+    {KEY_OFF, 0, "off", NULL, "stop draining and return the instance to service"},
+    {KEY_WAIT, 'w', "wait", NULL, "wait until cached DNS responses have expired and the instance is safe to stop"},
     {0, 0, NULL, NULL, NULL},
 };
 
@@ -35,7 +35,7 @@ int verb_drain(struct cli *cli, struct args *a)
     if (status != CLI_OK)
         return status;
     if (is_off && is_waited_for)
-        return cli_usage(cli, "--off has nothing to wait for");
+        return cli_usage(cli, "--off and --wait cannot be combined");
     const char *const words[] = {"DRAIN", a->words[0], a->words[1], "OFF"};
     status = cli_ask(cli, words, is_off ? 4 : 3, REPLY_NUMBER, &r);
     if (status != CLI_OK)
@@ -44,7 +44,7 @@ int verb_drain(struct cli *cli, struct args *a)
     if (cli->is_json)
         printf("{\"safe_in\":%lld}\n", (long long)r.number);
     else if (is_off)
-        printf("served again as far as its health allows\n");
+        printf("no longer draining; the instance is served if it is healthy\n");
     else
         printf("draining, safe to stop in %llds\n", (long long)r.number);
     reply_fini(&r);

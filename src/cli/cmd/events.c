@@ -12,8 +12,8 @@
 enum { KEY_COUNT = 1, KEY_FOLLOW };
 
 const struct arg_row events_options[] = {
-    {KEY_COUNT, 'n', "count", "N", "so many at most, the newest; 100 unless given"},
-    {KEY_FOLLOW, 'f', "follow", NULL, "go on with what happens from now on"},
+    {KEY_COUNT, 'n', "count", "N", "print only the N most recent events (default: 100)"},
+    {KEY_FOLLOW, 'f', "follow", NULL, "keep running and print new events as they occur"},
     {0, 0, NULL, NULL, NULL},
 };
 

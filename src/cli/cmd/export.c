@@ -30,18 +30,19 @@ enum {
 };
 
 const struct arg_row export_options[] = {
-    {KEY_FORMAT, 'f', "format", "FORMAT", FORMAT_NAMES " (services)"},
-    {KEY_OUTPUT, 'o', "output", "FILE", "replace FILE, instead of standard output"},
-    {KEY_ALL, 0, "all", NULL, "instances in every state; haproxy has them as disabled, nginx as down"},
-    {KEY_TAG, 0, "tag", "TAG", "only instances with this tag"},
-    {KEY_PORT, 0, "port", "NAME", "this named port instead of the instance's own; who has none is left out"},
-    {KEY_DOMAIN, 0, "domain", "NAME", "hosts and zone: the domain of the names (" DEFAULT_DOMAIN ")"},
-    {KEY_NS, 0, "ns", "NAME", "zone: the name server, outside of the domain (" DEFAULT_NS ")"},
-    {KEY_ZONE_TTL, 0, "zone-ttl", "DURATION", "zone: the TTL of the records (5s)"},
+    {KEY_FORMAT, 'f', "format", "FORMAT", FORMAT_NAMES " (default: services)"},
+    {KEY_OUTPUT, 'o', "output", "FILE", "replace FILE atomically instead of writing to standard output"},
+    {KEY_ALL, 0, "all", NULL, "include unhealthy and draining instances (marked disabled for haproxy, down for nginx)"},
+    {KEY_TAG, 0, "tag", "TAG", "export only instances with this tag"},
+    {KEY_PORT, 0, "port", "NAME", "use this named port instead of the main port, and omit instances without it"},
+    {KEY_DOMAIN, 0, "domain", "NAME", "domain for the hosts and zone formats (default: " DEFAULT_DOMAIN ")"},
+    {KEY_NS, 0, "ns", "NAME", "name server for the zone format; must be outside the domain (default: " DEFAULT_NS ")"},
+    {KEY_ZONE_TTL, 0, "zone-ttl", "DURATION", "record TTL for the zone format (default: 5s)"},
     {KEY_MINIMUM, 0, "min-instances", "[SERVICE=]N",
-     "write nothing with fewer served instances than N, in all or of SERVICE; may be repeated (0; with --watch 1)"},
-    {KEY_WATCH, 'w', "watch", NULL, "stay, and write the file again when something changes"},
-    {KEY_INTERVAL, 0, "interval", "DURATION", "with --watch: write it at most this often (1s)"},
+     "write nothing if fewer than N instances are served, in total or for SERVICE; repeatable (default: 0, or 1 with "
+     "--watch)"},
+    {KEY_WATCH, 'w', "watch", NULL, "keep running and update the file when the registry changes"},
+    {KEY_INTERVAL, 0, "interval", "DURATION", "minimum time between file updates with --watch (default: 1s)"},
     {0, 0, NULL, NULL, NULL},
 };
 
@@ -57,8 +58,8 @@ static int read_format(struct export *x, const char *value)
     for (size_t i = 0; format_table[i] != NULL; i++)
         nearest_offer(&near, format_table[i]->name);
     if (nearest_best(&near) != NULL)
-        return cli_usage(x->cli, "--format \"%s\" is unknown; did you mean %s?", value, nearest_best(&near));
-    return cli_usage(x->cli, "--format \"%s\" should be " FORMAT_NAMES, value);
+        return cli_usage(x->cli, "unknown --format \"%s\"; did you mean %s?", value, nearest_best(&near));
+    return cli_usage(x->cli, "unknown --format \"%s\": expected " FORMAT_NAMES, value);
 }
 
 /* A domain name goes into the file as it is. */
@@ -75,7 +76,7 @@ static int read_name(const struct export *x, const char *option, char *value, co
     }
     *out = value;
     return is_good ? CLI_OK
-                   : cli_usage(x->cli, "--%s \"%s\" should be a domain name of at most %d bytes", option, value,
+                   : cli_usage(x->cli, "invalid --%s \"%s\": expected a domain name of at most %d bytes", option, value,
                                DOMAIN_MAX);
 }
 
@@ -83,7 +84,7 @@ static int read_duration(const struct export *x, const char *option, const char 
 {
     if (duration_parse(value, ms) == 0 && *ms > 0 && *ms <= max_ms)
         return CLI_OK;
-    return cli_usage(x->cli, "--%s \"%s\" should be a duration, as 500ms or 5s", option, value);
+    return cli_usage(x->cli, "invalid --%s \"%s\": expected a duration such as 500ms or 5s", option, value);
 }
 
 static int read_minimum(struct export *x, char *value)
@@ -92,13 +93,13 @@ static int read_minimum(struct export *x, char *value)
     struct err e = {.code = 0};
     size_t len = strlen(digits);
     if (len == 0 || len > 9 || strspn(digits, "0123456789") != len)
-        return cli_usage(x->cli, "--min-instances \"%s\" should be a number, or SERVICE=number", value);
+        return cli_usage(x->cli, "invalid --min-instances \"%s\": expected a number or SERVICE=number", value);
     if (x->n_minimums == EXPORT_MINIMUMS_MAX)
-        return cli_usage(x->cli, "--min-instances is given more than %d times", EXPORT_MINIMUMS_MAX);
+        return cli_usage(x->cli, "--min-instances cannot be given more than %d times", EXPORT_MINIMUMS_MAX);
     if (equals != NULL)
         *equals = '\0';
     if (equals != NULL && service_name_check(value, &e) != 0)
-        return cli_usage(x->cli, "--min-instances: %s", e.text);
+        return cli_usage(x->cli, "invalid --min-instances: %s", e.text);
     x->minimums[x->n_minimums++] = (struct export_minimum){equals != NULL ? value : NULL, strtoul(digits, NULL, 10)};
     return CLI_OK;
 }
@@ -112,13 +113,14 @@ static int read_option(struct export *x, const struct arg_row *row, char *value)
         return read_format(x, value);
     case KEY_OUTPUT:
         x->path = strcmp(value, "-") == 0 ? NULL : value;
-        return value[0] != '\0' ? CLI_OK : cli_usage(x->cli, "--output lacks its value, FILE");
+        return value[0] != '\0' ? CLI_OK : cli_usage(x->cli, "--output requires a value: FILE");
     case KEY_ALL:
         x->is_all = true;
         return CLI_OK;
     case KEY_TAG:
         x->tag = value;
-        return strlen(value) <= TAG_MAX ? CLI_OK : cli_usage(x->cli, "--tag: a tag has at most %d bytes", TAG_MAX);
+        return strlen(value) <= TAG_MAX ? CLI_OK
+                                        : cli_usage(x->cli, "invalid --tag: the maximum length is %d bytes", TAG_MAX);
     case KEY_PORT:
         x->options.port = value;
         return CLI_OK;
@@ -157,7 +159,7 @@ static int read_words(struct export *x, struct args *a)
     if (a->dashes < 0)
         return CLI_OK;
     if ((size_t)a->n_words == n)
-        return cli_usage(x->cli, "behind -- a command is missing");
+        return cli_usage(x->cli, "missing command after --");
     x->command = calloc((size_t)a->n_words - n + 1, sizeof(*x->command));
     if (x->command == NULL)
         return cli_fail(CLI_REFUSED, "out of memory");
@@ -176,13 +178,13 @@ static int check_options(struct export *x, unsigned given)
                 {1U << KEY_PORT, FORMAT_TAKES_PORT, "--port"}};
     for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++)
         if ((given & rows[i].keys) != 0 && (x->format->takes & rows[i].takes) == 0)
-            return cli_usage(x->cli, "%s: not with --format %s", rows[i].names, x->format->name);
+            return cli_usage(x->cli, "%s cannot be used with --format %s", rows[i].names, x->format->name);
     if (x->is_watch && x->path == NULL)
-        return cli_usage(x->cli, "--watch needs --output FILE");
+        return cli_usage(x->cli, "--watch requires --output FILE");
     if ((given & 1U << KEY_INTERVAL) != 0 && !x->is_watch)
-        return cli_usage(x->cli, "--interval needs --watch");
+        return cli_usage(x->cli, "--interval requires --watch");
     if (x->command != NULL && x->path == NULL)
-        return cli_usage(x->cli, "a command needs --output FILE: it is run when the file has changed");
+        return cli_usage(x->cli, "a command after -- requires --output FILE, because it runs when that file changes");
     return CLI_OK;
 }
 

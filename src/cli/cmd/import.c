@@ -10,9 +10,9 @@
 enum { KEY_DRY_RUN = 1, KEY_TTL, KEY_ADDRESS };
 
 const struct arg_row import_options[] = {
-    {KEY_DRY_RUN, 'n', "dry-run", NULL, "only check the file"},
-    {KEY_TTL, 0, "ttl", "DURATION", "the lease of all, instead of what the file says; 0: until deregistered"},
-    {KEY_ADDRESS, 'a', "address", "ADDRESS", "of instances for which the file has none"},
+    {KEY_DRY_RUN, 'n', "dry-run", NULL, "validate the file without registering anything"},
+    {KEY_TTL, 0, "ttl", "DURATION", "override the lease duration of all instances; 0 makes them permanent"},
+    {KEY_ADDRESS, 'a', "address", "ADDRESS", "default address for instances that have none in the file"},
     {0, 0, NULL, NULL, NULL},
 };
 
@@ -29,12 +29,12 @@ static void write_result(const struct registrar *r, bool is_dry, struct buf *out
         json_line_end(&j);
         return;
     }
-    buf_printf(out, is_dry ? "the file is right: %zu instance%s\n" : "registered %zu instance%s\n", n,
+    buf_printf(out, is_dry ? "the file is valid: %zu instance%s\n" : "registered %zu instance%s\n", n,
                n == 1 ? "" : "s");
     if (r->n_leased > 0)
         buf_printf(
             out,
-            "%zu of them have a lease and go when it is over, unless somebody renews it; --ttl 0 makes all permanent\n",
+            "%zu of these instances will expire unless their leases are renewed; use --ttl 0 to make them permanent\n",
             r->n_leased);
 }
 
@@ -73,15 +73,13 @@ int verb_import(struct cli *cli, struct args *a)
         if (row->key == KEY_ADDRESS)
             address = a->value;
         if (row->key == KEY_TTL && duration_parse(a->value, &ms) != 0)
-            return cli_usage(cli, "--ttl \"%s\" should be a duration, as 30s or 5m; 0: permanent", a->value);
+            return cli_usage(cli, "invalid --ttl \"%s\": expected a duration such as 30s or 5m, or 0 for permanent",
+                             a->value);
         if (row->key == KEY_TTL)
             r.ttl = a->value;
     }
-    if (a->failed)
+    if (cli_words(cli, a, 1, 1) != CLI_OK)
         return CLI_USAGE;
-    if (a->n_words != 1)
-        return cli_usage(cli, a->n_words < 1 ? "a file is needed; - is standard input" : "\"%s\" is too much",
-                         a->n_words > 1 ? a->words[1] : "");
     int status = registrar_read(&r, a->words[0], address);
     if (status == CLI_OK)
         status = is_dry ? say_result(&r, true) : import_file(&r);

@@ -29,7 +29,8 @@ static void write_guard(const struct reply *service, struct buf *out)
     char text[DURATION_TEXT_MAX];
     int64_t left = reply_field_number(service, "protection", 0);
     if (left > 0)
-        buf_printf(out, "%sguarded for %s", out->len > 0 ? ", " : "", duration_format((uint64_t)left * 1000, text));
+        buf_printf(out, "%sprotection mode for %s", out->len > 0 ? ", " : "",
+                   duration_format((uint64_t)left * 1000, text));
 }
 
 /* "eu-west spills over": its clients are answered with instances of other regions, too. */
@@ -37,7 +38,7 @@ static void write_spilling(const struct reply *service, struct buf *out)
 {
     const struct reply *regions = reply_field(service, "spillover");
     for (size_t i = 0; regions != NULL && i < regions->n; i++)
-        buf_printf(out, "%s%s spills over", out->len > 0 ? ", " : "", regions->items[i].text);
+        buf_printf(out, "%sspillover from %s", out->len > 0 ? ", " : "", regions->items[i].text);
 }
 
 static void write_services(const struct reply *list, struct buf *out)
@@ -49,7 +50,7 @@ static void write_services(const struct reply *list, struct buf *out)
     screen_cell(&t, "SERVICE");
     screen_cell(&t, "SERVED");
     screen_cell(&t, "REGISTERED");
-    screen_cell(&t, "NOT WELL");
+    screen_cell(&t, "ISSUES");
     for (size_t i = 0; i < list->n; i++) {
         const struct reply *s = &list->items[i];
         buf_reset(&states);
@@ -196,7 +197,7 @@ static void ask_regions(const struct cli *cli, const char *service, struct reply
 static void write_regions(const struct reply *regions, struct buf *out)
 {
     struct screen_table t;
-    static const char *const heads[] = {"REGION", "SERVED", "REGISTERED", "EXPECTED", "ITS CLIENTS ARE ANSWERED BY"};
+    static const char *const heads[] = {"REGION", "SERVED", "REGISTERED", "EXPECTED", "TRAFFIC SENT TO"};
     struct buf shares;
     const struct reply *by = regions->n > 0 ? reply_field(&regions->items[0], "answered_by") : NULL;
     if (by == NULL || by->n == 0)

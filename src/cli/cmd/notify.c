@@ -46,7 +46,7 @@ static int show_test(const struct cli *cli, const struct reply *r)
     screen_text(&out, why);
     buf_puts(&out, remedy[0] != '\0' ? "\nrollcall: " : "");
     screen_text(&out, remedy);
-    status = cli_fail(CLI_REFUSED, "not delivered: %s", buf_cstr(&out));
+    status = cli_fail(CLI_REFUSED, "cannot deliver the test notification: %s", buf_cstr(&out));
     buf_fini(&out);
     return status;
 }
@@ -70,7 +70,7 @@ static int test(struct cli *cli, const char *name)
 static void write_table(const struct reply *list, struct buf *out)
 {
     struct screen_table t;
-    static const char *const heads[] = {"NAME", "SENT", "FAILED", "WAITING", "STATE"};
+    static const char *const heads[] = {"NAME", "SENT", "FAILED", "PENDING", "STATE"};
     screen_table_init(&t, sizeof(heads) / sizeof(heads[0]), screen_has_color());
     for (size_t i = 0; i < t.n_columns; i++)
         screen_cell(&t, heads[i]);
@@ -99,7 +99,7 @@ static int list(struct cli *cli)
     if (cli->is_json)
         json_list(&out, &r);
     else if (r.n == 0)
-        fprintf(stderr, "nobody is told: there is no section [notify NAME]\n");
+        fprintf(stderr, "no notifiers are configured; add a [notify NAME] section to rollcalld.conf\n");
     else
         write_table(&r, &out);
     status = cli_print(&out);
@@ -115,6 +115,6 @@ int verb_notify(struct cli *cli, struct args *a)
     if (a->n_words == 0)
         return list(cli);
     if (strcmp(a->words[0], "test") != 0 || a->n_words != 2)
-        return cli_usage(cli, "it is \"notify test NAME\", or \"notify\" alone");
+        return cli_usage(cli, "expected \"test NAME\" or no arguments");
     return test(cli, a->words[1]);
 }

@@ -10,8 +10,8 @@
 enum { KEY_TAG = 1, KEY_PORT };
 
 const struct arg_row pick_options[] = {
-    {KEY_TAG, 0, "tag", "TAG", "only among the instances with this tag"},
-    {KEY_PORT, 0, "port", "NAME", "the number of this named port, in place of the main one"},
+    {KEY_TAG, 0, "tag", "TAG", "select only from instances with this tag"},
+    {KEY_PORT, 0, "port", "NAME", "print this named port instead of the main port"},
     {0, 0, NULL, NULL, NULL},
 };
 
@@ -39,7 +39,7 @@ int verb_pick(struct cli *cli, struct args *a)
     struct buf out;
     while ((row = cli_next(cli, a)) != NULL) {
         if (n + 2 > sizeof(words) / sizeof(words[0]))
-            return cli_usage(cli, "--%s is too much", row->name);
+            return cli_usage(cli, "unexpected --%s: give --tag and --port at most once each", row->name);
         words[n++] = row->key == KEY_TAG ? "TAG" : "PORT";
         words[n++] = a->value;
     }

@@ -11,7 +11,7 @@
 enum { KEY_KEEP = REGISTRATION_KEYS };
 
 const struct arg_row register_options[] = {
-    {KEY_KEEP, 'k', "keep", NULL, "renew until SIGTERM or SIGINT, then deregister"},
+    {KEY_KEEP, 'k', "keep", NULL, "keep renewing the lease until SIGTERM or SIGINT, then deregister"},
     REGISTRATION_ROWS,
 };
 
@@ -74,13 +74,10 @@ int verb_register(struct cli *cli, struct args *a)
         if (row->key != KEY_KEEP && registration_option(cli, &r, row, a->value) != CLI_OK)
             return CLI_USAGE;
     }
-    if (a->failed)
+    if (cli_words(cli, a, 3, 3) != CLI_OK)
         return CLI_USAGE;
-    if (a->n_words != 3)
-        return cli_usage(cli, a->n_words < 3 ? "a service, an address and a port are needed" : "\"%s\" is too much",
-                         a->n_words > 3 ? a->words[3] : "");
     if (is_session && !is_kept)
-        return cli_usage(cli, "--session needs --keep: without it the connection ends at once");
+        return cli_usage(cli, "--session requires --keep, which holds the connection open");
     r.service = a->words[0];
     r.address = a->words[1];
     r.port = a->words[2];

@@ -18,7 +18,7 @@ int verb_renew(struct cli *cli, struct args *a)
     else if (r.number > 0)
         printf("renewed, lease %llds\n", (long long)r.number);
     else
-        printf("permanent, there is no lease to renew\n");
+        printf("the instance is permanent and has no lease to renew\n");
     reply_fini(&r);
     return CLI_OK;
 }

@@ -20,8 +20,9 @@
 enum { KEY_DRY_RUN = 1, KEY_DEREGISTERED };
 
 const struct arg_row restore_options[] = {
-    {KEY_DRY_RUN, 'n', "dry-run", NULL, "only say what would be done"},
-    {KEY_DEREGISTERED, 0, "deregistered", NULL, "also register what was deregistered, or ended, since the backup"},
+    {KEY_DRY_RUN, 'n', "dry-run", NULL, "show what would be restored without changing anything"},
+    {KEY_DEREGISTERED, 0, "deregistered", NULL,
+     "also restore instances that were deregistered or expired after the backup"},
     {0, 0, NULL, NULL, NULL},
 };
 
@@ -135,9 +136,9 @@ static void write_json(const struct restore *r, struct buf *out)
 static void write_gone(const struct restore *r, struct buf *out)
 {
     const struct service_file *gone = &r->gone;
-    buf_printf(out, "%zu %s since, or nobody renewed %s lease, and stay%s away; --deregistered registers %s again:\n",
-               gone->n, gone->n == 1 ? "was deregistered" : "were deregistered", gone->n == 1 ? "its" : "their",
-               gone->n == 1 ? "s" : "", gone->n == 1 ? "it" : "them");
+    buf_printf(out,
+               "skipped %zu instance%s deregistered or expired after the backup (use --deregistered to restore):\n",
+               gone->n, gone->n == 1 ? "" : "s");
     for (size_t i = 0; i < gone->n && i < LISTED_MAX; i++)
         buf_printf(out, "  %s %s\n", gone->items[i].service, gone->items[i].desc->id);
     if (gone->n > LISTED_MAX)
@@ -148,13 +149,13 @@ static void write_text(const struct restore *r, struct buf *out)
 {
     const struct registrar *g = &r->registrar;
     size_t n = r->is_dry ? g->file.n : g->n_registered;
-    buf_printf(out, "backup of %s, %s\n", g->file.backup.time,
-               r->is_same ? "of this registry" : "of a registry that is no more, or another one");
-    buf_printf(out, "%zu instance%s registered already\n", r->n_present, r->n_present == 1 ? " is" : "s are");
+    buf_printf(out, "backup from %s, %s\n", g->file.backup.time,
+               r->is_same ? "taken from this registry" : "taken from a different or reinitialized registry");
+    buf_printf(out, "%zu instance%s already registered\n", r->n_present, r->n_present == 1 ? " is" : "s are");
     if (g->file.n > 0 || r->gone.n == 0)
         buf_printf(out, "%s %zu instance%s\n", r->is_dry ? "would register" : "registered", n, n == 1 ? "" : "s");
     if (g->n_leased > 0)
-        buf_printf(out, "%zu of them have a lease and go when it is over, unless somebody renews it\n", g->n_leased);
+        buf_printf(out, "%zu of these instances will expire unless their leases are renewed\n", g->n_leased);
     if (r->gone.n > 0)
         write_gone(r, out);
 }
@@ -179,7 +180,8 @@ static int restore(struct restore *r)
     struct client c;
     struct err e = {.code = 0};
     if (r->registrar.file.backup.registry[0] == '\0')
-        return cli_fail(CLI_REFUSED, "%s is no file of `rollcall backup`; `rollcall import` registers all that it has",
+        return cli_fail(CLI_REFUSED,
+                        "%s was not created by `rollcall backup`; use `rollcall import` to register its instances",
                         r->registrar.label);
     client_init(&c, &r->registrar.cli->client);
     if (client_open(&c, &e) != 0)
@@ -200,11 +202,8 @@ int verb_restore(struct cli *cli, struct args *a)
         r.is_dry |= row->key == KEY_DRY_RUN;
         r.wants_deregistered |= row->key == KEY_DEREGISTERED;
     }
-    if (a->failed)
+    if (cli_words(cli, a, 1, 1) != CLI_OK)
         return CLI_USAGE;
-    if (a->n_words != 1)
-        return cli_usage(cli, a->n_words < 1 ? "a file is needed; - is standard input" : "\"%s\" is too much",
-                         a->n_words > 1 ? a->words[1] : "");
     int status = registrar_read(&r.registrar, a->words[0], NULL);
     if (status == CLI_OK)
         status = restore(&r);

@@ -33,11 +33,14 @@
 enum { KEY_SERVICE = REGISTRATION_KEYS, KEY_ADDRESS, KEY_PORT, KEY_WAIT_PORT, KEY_DRAIN_WAIT };
 
 const struct arg_row run_options[] = {
-    {KEY_SERVICE, 0, "service", "SERVICE", "the service that it is an instance of"},
-    {KEY_PORT, 'p', "port", "PORT", "the port on which it serves"},
-    {KEY_ADDRESS, 'a', "address", "ADDRESS", "where others reach it (this host's address towards the server)"},
-    {KEY_WAIT_PORT, 0, "wait-port", "DURATION", "give its port so long to open (30s); 0: register at once"},
-    {KEY_DRAIN_WAIT, 0, "drain-wait", "DURATION", "wait at most so long between draining and stopping it (30s)"},
+    {KEY_SERVICE, 0, "service", "SERVICE", "service name to register the program under"},
+    {KEY_PORT, 'p', "port", "PORT", "port that the program listens on"},
+    {KEY_ADDRESS, 'a', "address", "ADDRESS",
+     "address to register (default: the local address used to reach the server)"},
+    {KEY_WAIT_PORT, 0, "wait-port", "DURATION",
+     "timeout for the port to accept connections; 0 registers immediately (default: 30s)"},
+    {KEY_DRAIN_WAIT, 0, "drain-wait", "DURATION",
+     "maximum time between draining the instance and stopping the program (default: 30s)"},
     REGISTRATION_ROWS,
 };
 
@@ -59,7 +62,8 @@ static int duration_option(const struct cli *cli, const struct arg_row *row, con
 {
     if (duration_parse(value, ms) == 0 && *ms <= WAIT_MAX_MS)
         return CLI_OK;
-    return cli_usage(cli, "--%s \"%s\" should be a duration, as 500ms, 30s or 5m, up to 24h", row->name, value);
+    return cli_usage(cli, "invalid --%s \"%s\": expected a duration such as 500ms, 30s or 5m, at most 24h", row->name,
+                     value);
 }
 
 static int take_option(struct run *r, const struct arg_row *row, char *value)
@@ -93,11 +97,11 @@ static int read_options(struct run *r, struct args *a)
     if (a->failed)
         return CLI_USAGE;
     if (r->registration.service == NULL || r->registration.port == NULL)
-        return cli_usage(r->cli, "--service and --port are needed");
+        return cli_usage(r->cli, "--service and --port are required");
     if (a->dashes < 0 && a->at < a->argc)
-        return cli_usage(r->cli, "the command stands behind --, as -- %s", a->argv[a->at]);
+        return cli_usage(r->cli, "missing -- before the command \"%s\"", a->argv[a->at]);
     if (a->n_words == 0)
-        return cli_usage(r->cli, "a command is missing behind --");
+        return cli_usage(r->cli, "missing command after --");
     return CLI_OK;
 }
 
@@ -172,7 +176,7 @@ static int wait_for_port(struct run *r)
     uint64_t deadline_ms = clock_mono_ms() + r->wait_port_ms, tell_ms = clock_mono_ms() + TELL_PORT_MS;
     while (r->wait_port_ms > 0 && !r->child.has_ended && r->stop_signal == 0 && !is_port_open(r)) {
         if (clock_mono_ms() >= deadline_ms)
-            return cli_fail(CLI_REFUSED, "nothing accepts connections on %s port %s; the program is ended",
+            return cli_fail(CLI_REFUSED, "timed out waiting for %s port %s to accept connections; stopping the program",
                             r->registration.address, r->registration.port);
         if (clock_mono_ms() >= tell_ms) {
             fprintf(stderr, "rollcall: waiting for %s port %s to open\n", r->registration.address,

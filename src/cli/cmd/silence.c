@@ -11,7 +11,7 @@
 enum { KEY_NOTE = 1 };
 
 const struct arg_row silence_options[] = {
-    {KEY_NOTE, 0, "note", "TEXT", "why, for who reads the list"},
+    {KEY_NOTE, 0, "note", "TEXT", "reason for silencing the alerts, shown in the list of silences"},
     {0, 0, NULL, NULL, NULL},
 };
 
@@ -21,7 +21,7 @@ static void write_table(const struct reply *list, struct buf *out)
     char left[DURATION_TEXT_MAX];
     screen_table_init(&t, 3, false);
     screen_cell(&t, "SERVICE");
-    screen_cell(&t, "LEFT");
+    screen_cell(&t, "REMAINING");
     screen_cell(&t, "NOTE");
     for (size_t i = 0; i < list->n; i++) {
         screen_cell(&t, reply_field_text(&list->items[i], "service", "?"));
@@ -40,7 +40,7 @@ static int list(const struct cli *cli, const struct reply *silences)
     if (cli->is_json)
         json_list(&out, silences);
     else if (silences->n == 0)
-        fprintf(stderr, "nothing is silent\n");
+        fprintf(stderr, "no active silences\n");
     else
         write_table(silences, &out);
     return cli_print(&out);
@@ -54,7 +54,7 @@ static void mention_nobody(struct cli *cli, const char *service)
     if (strpbrk(service, "*?[") != NULL || cli_ask(cli, words, 2, REPLY_LIST, &r) != CLI_OK)
         return;
     if (r.n == 0)
-        fprintf(stderr, "nobody is registered as %s now\n", service);
+        fprintf(stderr, "warning: service %s has no registered instances\n", service);
     reply_fini(&r);
 }
 
@@ -68,7 +68,7 @@ int verb_silence(struct cli *cli, struct args *a)
     if (status != CLI_OK)
         return status;
     if (a->n_words == 1)
-        return cli_usage(cli, "for how long?");
+        return cli_usage(cli, "missing duration");
     const char *const words[] = {"SILENCE", a->n_words > 0 ? a->words[0] : NULL, a->n_words > 0 ? a->words[1] : NULL,
                                  note};
     status = cli_ask(cli, words, a->n_words > 0 ? 4 : 1, a->n_words > 0 ? REPLY_TEXT : REPLY_LIST, &r);

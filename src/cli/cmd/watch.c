@@ -13,7 +13,7 @@
 enum { KEY_FROM = 1 };
 
 const struct arg_row watch_options[] = {
-    {KEY_FROM, 0, "from", "REVISION", "go on behind this revision, without what is there"},
+    {KEY_FROM, 0, "from", "REVISION", "skip the initial snapshot and print only the changes after REVISION"},
     {0, 0, NULL, NULL, NULL},
 };
 
@@ -58,7 +58,7 @@ static void write_text(const struct reply *f, struct buf *out)
         write_state(old, has_color, out);
         buf_puts(out, " -> ");
     }
-    write_state(strcmp(new, "none") == 0 ? "gone" : new, has_color, out);
+    write_state(strcmp(new, "none") == 0 ? "removed" : new, has_color, out);
     buf_putc(out, '\n');
 }
 

@@ -94,7 +94,7 @@ static int wait_until_readable(int fd, uint64_t until_ms, struct err *e)
         if (n > 0)
             return 0;
         if (n == 0)
-            return err_set(e, ERR_MORE, "no answer");
+            return err_set(e, ERR_MORE, "no response");
         if (errno != EINTR)
             return err_set(e, ERR_IO, "%s", strerror(errno));
     }
@@ -180,7 +180,8 @@ int dns_query(const struct dns_query *q, struct dns_response *out, struct err *e
     out->len = (size_t)n;
     ldns_status status = ldns_wire2pkt(&out->packet, response, out->len);
     if (status != LDNS_STATUS_OK)
-        return err_set(e, status == LDNS_STATUS_MEM_ERR ? ERR_NOMEM : ERR_BADARG, "its answer is no DNS message");
+        return err_set(e, status == LDNS_STATUS_MEM_ERR ? ERR_NOMEM : ERR_BADARG,
+                       "the response is not a valid DNS message");
     buf_init(&out->reason, 0);
     message_status(out->packet, &out->reason, out->status);
     return 0;

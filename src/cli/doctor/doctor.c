@@ -82,7 +82,7 @@ void doctor_advise_allow(struct doctor *d, const char *section, const char *othe
     if (c.fd >= 0)
         close(c.fd);
     doctor_advise_config(d, "reload");
-    buf_printf(&d->advice, "# this host, beside the networks that the line has already\n[%s]\nallow = %s%s\n", section,
+    buf_printf(&d->advice, "# Add this host to the networks that are already allowed.\n[%s]\nallow = %s%s\n", section,
                others, own);
 }
 

@@ -19,13 +19,14 @@ static void check_resolved(struct doctor *d)
 {
     struct err why = {.code = 0};
     if (doctor_knows_domain(d, RESOLVED_STUB, &why)) {
-        doctor_say(d, DOCTOR_OK, "`resolve`: systemd-resolved decides, and it knows %s", d->domain);
+        doctor_say(d, DOCTOR_OK, "the `resolve` module sends lookups to systemd-resolved, which resolves %s",
+                   d->domain);
         return;
     }
     doctor_advise(d, "resolved");
     doctor_say(d, why.code == ERR_NOTFOUND ? DOCTOR_WRONG : DOCTOR_WARNING, /* DNSStubListener=no: nobody can ask it */
-               "`resolve`: systemd-resolved decides whatever resolv.conf says, and does not know %s: %s", d->domain,
-               why.text);
+               "the `resolve` module bypasses resolv.conf and uses systemd-resolved, which cannot resolve %s: %s",
+               d->domain, why.text);
 }
 
 void doctor_nsswitch(struct doctor *d)
@@ -45,20 +46,22 @@ void doctor_nsswitch(struct doctor *d)
     if (path.end == HOSTS_STOPPED || path.end == HOSTS_NOBODY) {
         doctor_advise(d, "nsswitch");
         if (path.end == HOSTS_NOBODY)
-            doctor_say(d, DOCTOR_WRONG, "the line `hosts:` has no `dns`: programs never ask a name server");
+            doctor_say(d, DOCTOR_WRONG,
+                       "the `hosts:` line does not include `dns`, so programs never query a name server");
         else
-            doctor_say(d, DOCTOR_WRONG, "`%s` decides about %s, and DNS is not asked", path.module, q.name);
+            doctor_say(d, DOCTOR_WRONG, "the `%s` module ends the lookup of %s before DNS is queried", path.module,
+                       q.name);
         return;
     }
     if (path.slow[0] != '\0') {
         doctor_advise(d, "nsswitch");
-        doctor_say(d, DOCTOR_WARNING, "`%s` asks the neighbours for names under .local first, and waits for them",
-                   path.slow);
+        doctor_say(d, DOCTOR_WARNING,
+                   "the `%s` module tries multicast DNS first for .local names, which delays lookups", path.slow);
     }
     if (path.end == HOSTS_RESOLVE)
         check_resolved(d);
     else if (path.slow[0] == '\0')
-        doctor_say(d, DOCTOR_OK, "`hosts:` leaves %s to DNS", q.name);
+        doctor_say(d, DOCTOR_OK, "the `hosts:` line uses DNS for %s", q.name);
 }
 
 /* ── hosts ── */
@@ -81,7 +84,7 @@ void doctor_hosts(struct doctor *d)
         if (!has_name(line, d->service))
             continue;
         buf_printf(&d->advice, "Delete %s from /etc/hosts.\n", d->service);
-        doctor_say(d, DOCTOR_WRONG, "/etc/hosts says that %s is %s, and DNS is not asked", d->service, line);
+        doctor_say(d, DOCTOR_WRONG, "/etc/hosts maps %s to %s, which overrides DNS", d->service, line);
         break;
     }
     if (f != NULL)
@@ -105,7 +108,7 @@ static void advise_program(struct doctor *d, const char *server)
         }
     }
     buf_printf(&d->advice,
-               "Let the program that answers there ask %s port %s for %s: `rollcall doctor --snippet PROGRAM`.\n",
+               "Configure that name server to query %s port %s for %s; see `rollcall doctor --snippet PROGRAM`.\n",
                d->address, d->port, d->domain);
 }
 
@@ -138,8 +141,8 @@ static void advise_alone(struct doctor *d)
         doctor_advise_config(d, "reload");
         buf_printf(&d->advice, "[forward]\nupstreams = %s\n", upstreams);
         doctor_say(d, DOCTOR_WARNING,
-                   "do this first: rollcalld sends all other names to the servers of resolv.conf, "
-                   "which will not stand there any more");
+                   "configure upstreams first: rollcalld forwards out-of-zone queries to the name servers in "
+                   "resolv.conf, which the next fix replaces");
     }
     doctor_advise(d, d->resolv.is_of_networkmanager ? "networkmanager" : "resolv");
 }
@@ -161,8 +164,10 @@ void doctor_advise_search(struct doctor *d)
 {
     if (strcmp(d->resolv.servers[0], RESOLVED_STUB) == 0)
         buf_printf(&d->advice,
-                   "# File: /etc/systemd/resolved.conf.d/zz-rollcall.conf\n# Then: systemctl restart systemd-resolved\n"
-                   "# in place of Domains=~%s\nDomains=%s\n",
+                   "# File: /etc/systemd/resolved.conf.d/zz-rollcall.conf\n"
+                   "# Then: systemctl restart systemd-resolved\n"
+                   "# This replaces Domains=~%s\n"
+                   "Domains=%s\n",
                    d->domain, d->domain);
     else if (d->resolv.is_of_networkmanager)
         doctor_advise(d, "networkmanager");
@@ -179,7 +184,7 @@ static void check_options(struct doctor *d)
         return;
     buf_printf(&d->advice, "# File: /etc/resolv.conf\noptions ndots:1\n");
     doctor_say(d, DOCTOR_WARNING,
-               "ndots:%u: names of services are first asked for with each domain of `search` behind them",
+               "ndots:%u causes extra queries: service names are first tried with each search domain appended",
                d->resolv.ndots);
 }
 
@@ -190,7 +195,7 @@ void doctor_resolv(struct doctor *d)
     size_t known = 0;
     if (r->invalid[0] != '\0') {
         advise_for(d, "", &why);
-        doctor_say(d, DOCTOR_WRONG, "`nameserver %s` is passed over: it should be an address, without a port",
+        doctor_say(d, DOCTOR_WRONG, "invalid `nameserver %s` is ignored: expected an IP address without a port",
                    r->invalid);
         return;
     }
@@ -200,13 +205,16 @@ void doctor_resolv(struct doctor *d)
             continue;
         advise_for(d, server, &why);
         if (known == 0)
-            doctor_say(d, DOCTOR_WRONG, "the name server %s does not know %s: %s", server, d->domain, why.text);
+            doctor_say(d, DOCTOR_WRONG, "the name server %s cannot resolve %s: %s", server, d->domain, why.text);
         else
-            doctor_say(d, DOCTOR_WARNING, "the name server %s does not know %s (%s), and some programs ask all at once",
+            doctor_say(d, DOCTOR_WARNING,
+                       "the name server %s cannot resolve %s (%s); some programs query all name servers in parallel "
+                       "and may fail",
                        server, d->domain, why.text);
         return;
     }
-    doctor_say(d, DOCTOR_OK, "%s %s %s", r->servers[0], known > 1 ? "and the others know" : "knows", d->domain);
+    doctor_say(d, DOCTOR_OK, "%s %s %s", r->servers[0], known > 1 ? "and the other name servers resolve" : "resolves",
+               d->domain);
     check_options(d);
 }
 
@@ -230,5 +238,5 @@ void doctor_nscd(struct doctor *d)
         return;
     buf_printf(&d->advice, "# File: /etc/nscd.conf\n# Then: systemctl restart nscd\nenable-cache hosts no\n");
     doctor_say(d, DOCTOR_WARNING,
-               "nscd keeps answers, also that a service does not exist, when the registry has changed");
+               "nscd caches host lookups, including negative results, so programs may see stale service addresses");
 }

@@ -44,7 +44,7 @@ static void read_lines(int fd, uint64_t end_ms, struct buf *out)
         if (len > 0)
             buf_append(out, piece, (size_t)len);
         else if (n == 0)
-            buf_puts(out, "!no answer in time\n");
+            buf_puts(out, "!timed out\n");
         if (n == 0 || len == 0 || (len < 0 && errno != EINTR))
             return;
     }
@@ -153,11 +153,12 @@ static bool is_found(struct doctor *d, const char *name, struct buf *known, bool
     if (stranger != NULL && is_short)
         doctor_advise_search(d);
     if (stranger == NULL)
-        doctor_say(d, DOCTOR_OK, "programs find %s: %s", name, (const char *)told.data);
+        doctor_say(d, DOCTOR_OK, "the system resolver resolves %s: %s", name, (const char *)told.data);
     else if (stranger[0] == '!')
-        doctor_say(d, if_not, "programs do not find %s: %s", name, stranger + 1);
+        doctor_say(d, if_not, "the system resolver cannot resolve %s: %s", name, stranger + 1);
     else
-        doctor_say(d, if_not, "programs are told that %s is %s, which the server does not say", name, stranger);
+        doctor_say(d, if_not, "the system resolver resolves %s to %s, an address that rollcalld does not serve for it",
+                   name, stranger);
     buf_fini(&told);
     return stranger == NULL;
 }
@@ -169,8 +170,9 @@ void doctor_lookup(struct doctor *d)
     if (d->root[0] != '\0')
         return; /* the library reads this host's files */
     if (d->service[0] == '\0') {
-        doctor_say(d, DOCTOR_WARNING,
-                   "nothing to look up: no service has an instance that is served; name one to look it up");
+        doctor_say(
+            d, DOCTOR_WARNING,
+            "lookup skipped: found no service with a healthy instance; run `rollcall doctor NAME` to test a name");
         return;
     }
     ask_server(d, &known, why);
@@ -178,7 +180,7 @@ void doctor_lookup(struct doctor *d)
         int len = (int)(strlen(d->service) - strlen(d->domain) - 1);
         bool is_service = memchr(d->service, '.', (size_t)len) == NULL; /* else it is a tag's, or another cluster's */
         buf_printf(&d->advice, "# Then: rollcall ls%s%.*s\n", is_service ? " " : "", is_service ? len : 0, d->service);
-        doctor_say(d, DOCTOR_WRONG, "the server itself has no address for %s: %s", d->service, why);
+        doctor_say(d, DOCTOR_WRONG, "rollcalld has no address for %s: %s", d->service, why);
     } else {
         add_served(d, &known);
         bool finds = is_found(d, d->service, &known, false);

@@ -97,7 +97,7 @@ static int ask_info(struct client *c, struct buf *out, struct err *e)
     if (r.type == REPLY_TEXT)
         buf_puts(out, r.text);
     else
-        rc = err_set(e, ERR_UNAVAILABLE, "%s", r.type == REPLY_ERROR ? r.text : "this is no rollcalld");
+        rc = err_set(e, ERR_UNAVAILABLE, "%s", r.type == REPLY_ERROR ? r.text : "the server is not rollcalld");
     reply_fini(&r);
     return rc;
 }
@@ -146,20 +146,22 @@ static void check_port(struct doctor *d)
     dns_response_fini(&r);
     doctor_advise_config(d, "restart");
     buf_printf(&d->advice, "[dns]\nlisten = 127.0.0.1:5300\n");
-    doctor_say(d, DOCTOR_WARNING, "another name server has port 53 of 127.0.0.1, so rollcalld cannot start there");
+    doctor_say(d, DOCTOR_WARNING, "another name server is using 127.0.0.1 port 53, so rollcalld cannot listen there");
 }
 
 static void say_unreachable(struct doctor *d, const struct err *e)
 {
     if (e->code != ERR_IO) {
-        buf_printf(&d->advice, "--password-file FILE has its password; --dns ADDRESS asks nothing but DNS.\n");
+        buf_printf(&d->advice, "Use --password-file FILE to authenticate, or --dns ADDRESS to check only DNS.\n");
         doctor_say(d, DOCTOR_WRONG, "%s", e->text);
     } else if (find_by_dns(d)) {
-        buf_printf(&d->advice, "-s ADDRESS says where it takes registrations, if this host makes any.\n");
-        doctor_say(d, DOCTOR_WARNING, "%s; but one answers DNS on %s", e->text, d->address);
+        buf_printf(&d->advice,
+                   "If this host registers services, specify the server's registration address with -s ADDRESS.\n");
+        doctor_say(d, DOCTOR_WARNING, "%s; however, rollcalld responds to DNS queries on %s", e->text, d->address);
     } else {
-        buf_printf(&d->advice, "# Then: systemctl start rollcalld || journalctl -u rollcalld -n 20\n"
-                               "If it runs on another host: rollcall doctor --dns ADDRESS, its address for DNS.\n");
+        buf_printf(&d->advice,
+                   "# Then: systemctl start rollcalld || journalctl -u rollcalld -n 20\n"
+                   "If rollcalld runs on another host, specify its DNS address: rollcall doctor --dns ADDRESS\n");
         doctor_say(d, DOCTOR_WRONG, "%s", e->text);
         check_port(d);
     }
@@ -176,10 +178,11 @@ void doctor_server(struct doctor *d)
         say_unreachable(d, &e);
     } else if (d->address[0] == '\0') {
         doctor_advise_listen(d, d->server);
-        doctor_say(d, DOCTOR_WRONG, "rollcalld answers DNS on %s only, which this host cannot reach", listen);
+        doctor_say(d, DOCTOR_WRONG, "rollcalld listens for DNS only on %s, which this host cannot reach", listen);
     } else if (listen[0] != '\0') {
         find_domain(d, d->domain, domain);
-        doctor_say(d, DOCTOR_OK, "rollcalld %s has the domain %s and answers DNS on %s", version, domain, listen);
+        doctor_say(d, DOCTOR_OK, "rollcalld %s serves the domain %s and listens for DNS on %s", version, domain,
+                   listen);
     }
 }
 
@@ -189,22 +192,25 @@ static void say_not_answered(struct doctor *d, const struct err *why)
 {
     if (why->code == ERR_NOAUTH) {
         doctor_advise_allow(d, "dns", "");
-        doctor_say(d, DOCTOR_WRONG, "%s refuses the questions of this host", d->address);
+        doctor_say(d, DOCTOR_WRONG, "%s refuses queries from this host", d->address);
     } else if (why->code == ERR_UNAVAILABLE) {
         buf_printf(&d->advice, "# Then: journalctl -u rollcalld -n 20\n");
-        doctor_say(d, DOCTOR_WRONG, "%s port %s is starting, and waits for its store: %s", d->address, d->port,
-                   why->text);
+        doctor_say(d, DOCTOR_WRONG, "the server at %s port %s is starting and has not loaded its store yet: %s",
+                   d->address, d->port, why->text);
     } else if (why->code == ERR_NOTFOUND) {
-        buf_printf(&d->advice, "--domain NAME, if it has another one; --dns ADDRESS, if rollcalld is elsewhere.\n");
-        doctor_say(d, DOCTOR_WRONG, "%s port %s answers, but does not have the domain %s: %s", d->address, d->port,
+        buf_printf(
+            &d->advice,
+            "Use --domain NAME if the domain is different, or --dns ADDRESS if rollcalld has another address.\n");
+        doctor_say(d, DOCTOR_WRONG, "%s port %s responds, but does not serve the domain %s: %s", d->address, d->port,
                    d->domain, why->text);
     } else {
         if (why->code == ERR_MORE)
-            buf_printf(&d->advice, "Let port %s of %s through the firewalls between, for UDP and TCP.\n", d->port,
-                       d->address);
+            buf_printf(&d->advice, "Allow UDP and TCP traffic to port %s of %s in all firewalls on the path.\n",
+                       d->port, d->address);
         else
-            buf_printf(&d->advice, "`rollcall status server` on its host says where it answers: dns_listen.\n");
-        doctor_say(d, DOCTOR_WRONG, "%s port %s does not answer: %s", d->address, d->port, why->text);
+            buf_printf(&d->advice,
+                       "Run `rollcall status server` on the server's host; dns_listen shows its DNS addresses.\n");
+        doctor_say(d, DOCTOR_WRONG, "cannot query %s port %s: %s", d->address, d->port, why->text);
     }
 }
 
@@ -232,15 +238,19 @@ void doctor_dns(struct doctor *d)
         say_not_answered(d, &why);
         d->address[0] = '\0'; /* nothing to compare others with */
     } else if (!passes(d, true, 0, &len, &why)) {
-        buf_printf(&d->advice, "Let TCP to port %s of %s through the firewalls between: long answers need it.\n",
+        buf_printf(&d->advice,
+                   "Allow TCP traffic to port %s of %s in all firewalls on the path; large responses require TCP.\n",
                    d->port, d->address);
-        doctor_say(d, DOCTOR_WRONG, "%s port %s answers by UDP, but not by TCP: %s", d->address, d->port, why.text);
+        doctor_say(d, DOCTOR_WRONG, "%s port %s responds over UDP, but not over TCP: %s", d->address, d->port,
+                   why.text);
     } else if (!passes(d, false, DNS_UDP_MAX, &len, &why)) {
-        buf_printf(&d->advice, "Raise the MTU on the way to 1280 at least: `ping -M do -s %d %s` finds the place.\n",
+        buf_printf(&d->advice,
+                   "Raise the path MTU to at least 1280; use `ping -M do -s %d %s` to find the limiting hop.\n",
                    DNS_UDP_MAX, d->address);
-        doctor_say(d, DOCTOR_WARNING, "packets of %d bytes do not get to %s and back", DNS_UDP_MAX, d->address);
+        doctor_say(d, DOCTOR_WARNING, "UDP queries of %d bytes to %s get no response", DNS_UDP_MAX, d->address);
     } else {
-        doctor_say(d, DOCTOR_OK, "%s port %s answers by UDP and TCP; a question of %d bytes and an answer of %zu pass",
+        doctor_say(d, DOCTOR_OK,
+                   "%s port %s responds over UDP and TCP (tested with a %d-byte query and a %zu-byte response)",
                    d->address, d->port, DNS_UDP_MAX, len);
     }
 }
@@ -250,8 +260,7 @@ static void say_not_told(struct doctor *d, const char *what)
 {
     buf_printf(&d->advice, "# Then: rollcall status forward\n");
     doctor_say(d, DOCTOR_WARNING,
-               "resolv.conf names rollcalld alone; asked through it for the name servers of the root, this came: %s",
-               what);
+               "resolv.conf lists only rollcalld, and a forwarded test query for the root NS records failed: %s", what);
 }
 
 static void say_not_forwarded(struct doctor *d, struct dns_response *r)
@@ -264,12 +273,13 @@ static void say_not_forwarded(struct doctor *d, struct dns_response *r)
     } else if (code == EDE_NOT_AUTHORITATIVE) {
         doctor_advise_config(d, "reload");
         buf_printf(&d->advice,
-                   "# ADDRESS: the name server that your network has for everybody\n[forward]\nupstreams = ADDRESS\n");
+                   "# Replace ADDRESS with your network's recursive resolver.\n[forward]\nupstreams = ADDRESS\n");
     } else {
         say_not_told(d, reason);
         return;
     }
-    doctor_say(d, DOCTOR_WRONG, "resolv.conf names rollcalld alone, and names of others get no answer from it: %s",
+    doctor_say(d, DOCTOR_WRONG,
+               "resolv.conf lists only rollcalld, which does not forward out-of-zone queries for this host: %s",
                reason);
 }
 
@@ -289,7 +299,7 @@ void doctor_outside(struct doctor *d)
         return;
     }
     if (strcmp(r.status, "NOERROR") == 0)
-        doctor_say(d, DOCTOR_OK, "rollcalld forwards all other names");
+        doctor_say(d, DOCTOR_OK, "rollcalld forwards out-of-zone queries");
     else
         say_not_forwarded(d, &r);
     dns_response_fini(&r);
@@ -297,7 +307,7 @@ void doctor_outside(struct doctor *d)
 
 /* ── etcd ── */
 
-#define ETCD_ADVICE "On each host of etcd: systemctl start etcd || journalctl -u etcd -n 20\n"
+#define ETCD_ADVICE "On each etcd host, run: systemctl start etcd || journalctl -u etcd -n 20\n"
 
 static void warn(void *arg, const char *text)
 {
@@ -309,8 +319,8 @@ static void check_exchange(struct doctor *d)
 {
     static const struct {
         const char *row, *what;
-    } ways[] = {{"import_stalled", "services that others write to etcd stay as they were"},
-                {"export_stalled", "etcd is not told of changes"}};
+    } ways[] = {{"import_stalled", "the import of services from etcd is stalled"},
+                {"export_stalled", "the export of services to etcd is stalled"}};
     for (size_t i = 0; i < sizeof(ways) / sizeof(ways[0]); i++) {
         char why[256];
         origin_find_line(buf_cstr(&d->info), ways[i].row, why, sizeof(why));
@@ -335,7 +345,8 @@ void doctor_etcd(struct doctor *d)
     if (strcmp(fresh, "0") == 0) {
         buf_printf(&d->advice, "%s", ETCD_ADVICE);
         doctor_say(d, DOCTOR_WRONG,
-                   "the server has lost touch with etcd: it answers what it knew, and takes no changes: %s", failing);
+                   "the server has lost contact with etcd; it serves its last known data and rejects changes: %s",
+                   failing);
     }
     cluster_figures_init(&f);
     char *text = strdup(cluster);
@@ -345,5 +356,5 @@ void doctor_etcd(struct doctor *d)
     cluster_figures_warn(&f, warn, d);
     cluster_figures_fini(&f);
     if (d->n_findings == before)
-        doctor_say(d, DOCTOR_OK, "etcd answers");
+        doctor_say(d, DOCTOR_OK, "etcd is reachable");
 }

@@ -149,7 +149,7 @@ int catalog_parse(const struct reply *map, bool is_by_address, struct catalog_in
     if (rc == ERR_NOMEM)
         return err_set(e, ERR_NOMEM, "out of memory");
     if (rc != 0)
-        return err_set(e, ERR_FORMAT, "instance \"%.64s\": %s", reply_field_text(map, "id", ""), why.text);
+        return err_set(e, ERR_FORMAT, "invalid instance \"%.64s\": %s", reply_field_text(map, "id", ""), why.text);
     out->state = state_of(reply_field_text(map, "state", ""));
     out->is_served = reply_field_number(map, "served", 0) != 0;
     return 0;
@@ -202,7 +202,7 @@ static int check_list(struct reply *r, struct err *e)
     int rc = r->type == REPLY_LIST ? 0
              : r->type == REPLY_ERROR
                  ? err_set(e, strncmp(r->text, "NOAUTH", 6) == 0 ? ERR_NOAUTH : ERR_UNAVAILABLE, "%s", r->text)
-                 : err_set(e, ERR_FORMAT, "the server's answer to LIST is no list");
+                 : err_set(e, ERR_FORMAT, "invalid reply to LIST: expected a list");
     reply_fini(r);
     return rc;
 }

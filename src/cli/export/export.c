@@ -109,7 +109,7 @@ static void say_outcome(const struct writing *w, bool is_written)
         json_int(&j, "instances", (int64_t)w->run.n_instances);
         json_line_end(&j);
     } else {
-        buf_puts(&out, is_written ? "wrote " : "no change of ");
+        buf_puts(&out, is_written ? "wrote " : "unchanged ");
         screen_text(&out, w->x->path);
         buf_printf(&out, ": %zu instance%s of %zu service%s\n", w->run.n_instances, w->run.n_instances == 1 ? "" : "s",
                    w->n_services, w->n_services == 1 ? "" : "s");
@@ -121,8 +121,8 @@ static void say_outcome(const struct writing *w, bool is_written)
 static bool has_enough(const struct writing *w)
 {
     if (w->x->wants_any && w->run.n_instances == 0) {
-        (void)cli_fail(CLI_TOO_FEW, "%s: nobody is registered",
-                       w->x->path != NULL ? "the file stays as it is" : "no backup");
+        (void)cli_fail(CLI_TOO_FEW, "%s: no instances are registered",
+                       w->x->path != NULL ? "backup file left unchanged" : "no backup written");
         return false;
     }
     for (size_t i = 0; i < w->x->n_minimums; i++) {
@@ -133,8 +133,8 @@ static bool has_enough(const struct writing *w)
             return false;
         w->x->said_too_few = true;
         const char *what = w->x->path != NULL ? w->x->path : "nothing";
-        (void)cli_fail(CLI_TOO_FEW, "%s %s: %llu served instance%s%s%s, and --min-instances wants %llu", what,
-                       w->x->path != NULL ? "is not written" : "is written", (unsigned long long)w->of_minimum[i],
+        (void)cli_fail(CLI_TOO_FEW, "%s %s: %llu served instance%s%s%s, but --min-instances requires %llu", what,
+                       w->x->path != NULL ? "was not written" : "was written", (unsigned long long)w->of_minimum[i],
                        w->of_minimum[i] == 1 ? "" : "s", m->service != NULL ? " of " : "",
                        m->service != NULL ? m->service : "", (unsigned long long)m->wanted);
         return false;
@@ -223,13 +223,14 @@ int export_command(const struct export *x, int *status)
             ended_by = number;
             child_signal(&c, number);
         } else if (number == 0) {
-            (void)cli_fail(CLI_REFUSED, "%s takes more than %d s and is killed", x->command[0], COMMAND_MAX_MS / 1000);
+            (void)cli_fail(CLI_REFUSED, "command %s timed out after %d s and was killed", x->command[0],
+                           COMMAND_MAX_MS / 1000);
             child_signal(&c, SIGKILL);
             deadline = UINT64_MAX;
         }
     }
     *status = c.status;
     if (c.status != 0 && ended_by == 0)
-        (void)cli_fail(CLI_REFUSED, "%s ended with status %d", x->command[0], c.status);
+        (void)cli_fail(CLI_REFUSED, "command %s exited with status %d", x->command[0], c.status);
     return ended_by;
 }

@@ -73,7 +73,7 @@ static int ask_revision(struct follower *f, char out[32], struct err *e)
     if (r.type == REPLY_ERROR)
         rc = err_set(e, strncmp(r.text, "NOAUTH", 6) == 0 ? ERR_NOAUTH : ERR_UNAVAILABLE, "%s", r.text);
     else if (out[0] == '\0')
-        rc = err_set(e, ERR_FORMAT, "the server's INFO has no revision; is that rollcalld?");
+        rc = err_set(e, ERR_FORMAT, "invalid reply to INFO: missing revision; check that the server is rollcalld");
     else
         (void)take_figures(f, r.text);
     reply_fini(&r);
@@ -164,7 +164,7 @@ static int ask_news(struct follower *f, struct err *e)
     if (rc == 0)
         rc = take_frames(f, clock_mono_ms() + f->x->cli->client.timeout_ms, &is_silent, e);
     if (rc == 0 && is_silent && !f->has_ended)
-        rc = err_set(e, ERR_IO, "rollcalld at %s: no answer in time", f->x->cli->client.server);
+        rc = err_set(e, ERR_IO, "rollcalld at %s: timed out", f->x->cli->client.server);
     return rc;
 }
 
@@ -184,7 +184,7 @@ static int write_file(struct follower *f, struct err *e)
         return err_set(e, rc, "%s", why.text);
     if (rc != 0) {
         if (!f->was_failed)
-            (void)cli_fail(CLI_REFUSED, "%s; trying again", why.text);
+            (void)cli_fail(CLI_REFUSED, "%s; retrying", why.text);
         f->was_failed = f->is_old = true;
         f->written_ms += RETRY_INTERVALS * (uint64_t)f->x->interval_ms;
         return 0;
@@ -234,7 +234,7 @@ int export_follow(struct export *x)
         if (rc == ERR_BADARG || rc == ERR_NOAUTH)
             return cli_fail_err(&e);
         if (f.backoff.ms == 0)
-            (void)cli_fail(CLI_UNREACHABLE, "%s; trying again, %s stays as it is", e.text, x->path);
+            (void)cli_fail(CLI_UNREACHABLE, "%s; retrying and leaving %s unchanged", e.text, x->path);
         (void)wait_for(&f, -1, clock_mono_ms() + backoff_next_ms(&f.backoff));
     }
     return CLI_OK;

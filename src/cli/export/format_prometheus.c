@@ -54,8 +54,9 @@ static void write_meta(struct format_run *f, const struct catalog_service *s, co
     for (size_t i = 0; i < d->n_meta; i++) {
         meta_label(d->more->meta[i].key, label);
         if (is_taken(d, i, label))
-            format_warn(f, "%s %s: metadata \"%s\" is left out, another key makes the same label", s->name, d->id,
-                        d->more->meta[i].key);
+            format_warn(f,
+                        "%s %s: metadata key \"%s\" is omitted because another key maps to the same Prometheus label",
+                        s->name, d->id, d->more->meta[i].key);
         else
             write_label(f, label, d->more->meta[i].value);
     }

@@ -10,8 +10,7 @@ static void write_text(struct format_run *f, const struct catalog_service *s, co
                        const char *what, const char *text)
 {
     if (!format_is_text(text))
-        format_warn(f, "%s %s: the %s is not UTF-8, so the file has U+FFFD for some of its bytes", s->name, d->id,
-                    what);
+        format_warn(f, "%s %s: the %s is not valid UTF-8; invalid bytes are exported as U+FFFD", s->name, d->id, what);
     buf_json_string(f->out, text, strlen(text));
 }
 

@@ -48,7 +48,7 @@ static int open_temporary(struct output *o, const char *path, struct err *e)
     if (o->path == NULL)
         return err_set(e, ERR_NOMEM, "out of memory");
     if (stat(o->path, &st) == 0 && !S_ISREG(st.st_mode))
-        return err_set(e, ERR_BADARG, "%s is no file that could be replaced; - is standard output", path);
+        return err_set(e, ERR_BADARG, "cannot replace %s: not a regular file; use - for standard output", path);
     o->temporary = temporary_name(o->path);
     if (o->temporary == NULL)
         return err_set(e, ERR_NOMEM, "out of memory");
@@ -72,7 +72,7 @@ int output_begin(struct output *o, const char *path, struct err *e)
     if (path != NULL)
         rc = open_temporary(o, path, e);
     else if ((o->file = tmpfile()) == NULL)
-        rc = err_set(e, ERR_UNAVAILABLE, "cannot make a temporary file: %s", strerror(errno));
+        rc = err_set(e, ERR_UNAVAILABLE, "cannot create a temporary file: %s", strerror(errno));
     if (rc != 0)
         output_drop(o);
     return rc;
@@ -158,15 +158,15 @@ static int keep_owner_and_mode(struct output *o, FILE *old, struct err *e)
     if (fstat(fileno(old), &was) != 0 || fstat(fd, &is) != 0)
         return fail(o, "read", e);
     if ((was.st_uid != is.st_uid || was.st_gid != is.st_gid) && fchown(fd, was.st_uid, was.st_gid) != 0)
-        return fail(o, "keep the owner of", e);
-    return fchmod(fd, was.st_mode & 07777) == 0 ? 0 : fail(o, "keep the mode of", e);
+        return fail(o, "preserve the owner of", e);
+    return fchmod(fd, was.st_mode & 07777) == 0 ? 0 : fail(o, "preserve the mode of", e);
 }
 
 static int flush_folder(const struct output *o, struct err *e)
 {
     char *copy = strdup(o->path);
     int fd = copy != NULL ? open(dirname(copy), O_RDONLY | O_DIRECTORY | O_CLOEXEC) : -1;
-    int rc = fd >= 0 && fsync(fd) == 0 ? 0 : fail(o, "flush the folder of", e);
+    int rc = fd >= 0 && fsync(fd) == 0 ? 0 : fail(o, "sync the directory of", e);
     if (fd >= 0)
         close(fd);
     free(copy);

@@ -96,7 +96,7 @@ def test_people_see_who_spills_over(world):
     world.call("REPORT", "web", "eu1", "PASSING")
     world.call("REPORT", "web", "eu1", "CRITICAL", "no disk")
     ask(world, EU)
-    assert re.search(r"\seu spills over$", world.cli("ls").stdout, re.M)
+    assert re.search(r"\sspillover from eu$", world.cli("ls").stdout, re.M)
     assert json.loads(world.cli("ls", "--json").stdout)[0]["spillover"] == ["eu"]
     assert re.search(r"^eu +0 +1 +1 +us \d+%, ap \d+%$", world.cli("ls", "web").stdout, re.M)
     assert 'region_spillover_services{region="eu"} 1\n' in ask_http(world, "GET", "/metrics")[2]

@@ -31,11 +31,11 @@ def test_a_registry_that_began_anew_gets_everything_back(server):
     path, before = backup(s), s.cli("export").stdout
     assert "would register 4 instances" in restore(other, "--dry-run", path) and other.call("LIST") == []
     said = restore(other, path)
-    assert ", of a registry that is no more, or another one\n0 instances are registered already\n" \
-        "registered 4 instances\n1 of them" in said
+    assert ", taken from a different or reinitialized registry\n0 instances are already registered\n" \
+        "registered 4 instances\n1 of these instances" in said
     assert other.cli("export").stdout == before  # draining too
     assert '"region": "eu", "region_addresses": {"us": "203.0.113.7"}' in before
-    assert "4 instances are registered already\nregistered 0 instances\n" in restore(other, path)
+    assert "4 instances are already registered\nregistered 0 instances\n" in restore(other, path)
 
 
 def test_what_was_deregistered_stays_away(server):
@@ -46,8 +46,8 @@ def test_what_was_deregistered_stays_away(server):
     s.call("DEREGISTER", "user-service", "10-0-0-4-80")
     s.call("REGISTER", "user_service", "10.0.0.9", 80, "ID", "10-0-0-3-80", "TTL", 0)
     said = restore(s, path)
-    assert ", of this registry\n2 instances are registered already\n2 were deregistered since" in said
-    assert said.endswith("again:\n  User_Service 10-0-0-4-80\n  web Two\n")
+    assert ", taken from this registry\n2 instances are already registered\nskipped 2 instances deregistered" in said
+    assert said.endswith("to restore):\n  User_Service 10-0-0-4-80\n  web Two\n")
     assert s.ask("user-service.service.local", "A") == ["10.0.0.9"]
     assert "registered 2 instances" in restore(s, "--deregistered", path)
     # newer than the backup: left alone
@@ -80,7 +80,7 @@ def test_a_file_of_the_store_that_is_lost(server, is_new):
         if is_new:
             pathlib.Path(s.path("registry.db" + part)).unlink(missing_ok=True)
     s.start()
-    assert ("registered 4 instances" if is_new else "1 was deregistered since") in restore(s, path)
+    assert ("registered 4 instances" if is_new else "skipped 1 instance deregistered") in restore(s, path)
 
 
 def test_an_empty_registry_replaces_no_backup(server):
@@ -91,7 +91,8 @@ def test_an_empty_registry_replaces_no_backup(server):
         before = f.read()
     empty = server()
     done = empty.cli("backup", path, check=False)
-    assert done.returncode == TOO_FEW and done.stderr == "rollcall: the file stays as it is: nobody is registered\n"
+    assert done.returncode == TOO_FEW
+    assert done.stderr == "rollcall: backup file left unchanged: no instances are registered\n"
     with open(path, encoding="utf-8") as f:
         assert f.read() == before
 
@@ -100,7 +101,7 @@ def test_other_files_and_refusals(server):
     s, small = server(), server(options={"registry.max_services": 1})
     fill(s)
     done = s.cli("restore", "-", stdin=s.cli("export").stdout, check=False)
-    assert done.returncode == REFUSED and "standard input is no file of `rollcall backup`" in done.stderr
+    assert done.returncode == REFUSED and "standard input was not created by `rollcall backup`" in done.stderr
     assert s.cli("restore", check=False).returncode == USAGE
     done = small.cli("restore", "-", stdin=s.cli("backup", "-").stdout, check=False)
     assert done.returncode == REFUSED and "registered 2 instances" in done.stdout and done.stderr.count("LIMIT") == 2

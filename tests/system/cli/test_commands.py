@@ -92,7 +92,7 @@ def test_ls_is_aligned_and_names_what_is_not_well(server):
     assert json.loads(s.cli("ls", "--json").stdout) == []
     s.cli("register", "api", "10.0.0.1", "80", "--ttl", "0")
     s.cli("register", "user_service", "10.0.0.2", "8080", "--check", "ttl 1h", "--ttl", "0")
-    assert s.cli("ls").stdout == ("SERVICE       SERVED  REGISTERED  NOT WELL\n"
+    assert s.cli("ls").stdout == ("SERVICE       SERVED  REGISTERED  ISSUES\n"
                                   "api           1       1\n"
                                   "user_service  0       1           1 starting\n")
     s.cli("report", "user_service", "10-0-0-2-8080", "critical", "no\x1b[31m disk")
@@ -130,15 +130,21 @@ def test_status(server):
 def test_usage_errors_say_what_would_be_right(server):
     s = server()
     for args, message in [
-        (["lss"], 'unknown verb "lss"; did you mean "ls"?'),
-        (["xyzzy"], 'unknown verb "xyzzy"; `rollcall help` lists what there is'),
+        (["lss"], 'unknown command "lss"; did you mean "ls"?'),
+        (["xyzzy"], 'unknown command "xyzzy"; run `rollcall help` to list the commands'),
         (["ls", "--jsn"], "unknown option --jsn; did you mean --json?"),
-        (["renew", "web"], "usage: rollcall renew SERVICE ID"),
-        (["renew", "web", "a", "b"], '"b" is too much'),
-        (["register", "web", "10.0.0.1", "80", "--meta", "k"], '--meta "k" should be KEY=VALUE'),
-        (["register", "web", "10.0.0.1", "80", "--session"], "--session needs --keep"),
-        (["--timeout", "soon", "ls"], '--timeout "soon" should be a duration'),
-        ([], "a verb is missing"),
+        (["renew", "web"], "rollcall renew: missing instance ID (usage: rollcall renew SERVICE ID)\n"),
+        (["drain"], "drain: missing service name ("),
+        (["deregister", "web"], "deregister: missing instance ID ("),
+        (["register", "web"], "register: missing address ("),
+        (["register", "web", "10.0.0.1"], "register: missing port ("),
+        (["report", "web", "a"], "report: missing health status ("),
+        (["import"], "import: missing file name ("),
+        (["renew", "web", "a", "b"], 'unexpected argument "b"'),
+        (["register", "web", "10.0.0.1", "80", "--meta", "k"], 'invalid --meta "k": expected KEY=VALUE'),
+        (["register", "web", "10.0.0.1", "80", "--session"], "--session requires --keep"),
+        (["--timeout", "soon", "ls"], 'invalid --timeout "soon": expected a duration'),
+        ([], "missing command"),
     ]:
         done = s.cli(*args, check=False)
         assert done.returncode == USAGE and message in done.stderr, args
@@ -199,4 +205,4 @@ def test_a_server_of_another_protocol(server):
     for address in (s.ready["dns"][0], s.http):
         done = plain("-s", address, "--timeout", "1s", "ls")
         assert done.returncode == UNREACHABLE and done.stderr.startswith(f"rollcall: rollcalld at {address}: ")
-        assert "; is that its port for registrations, 5380 unless changed?" in done.stderr
+        assert "; check that this is the registration port (default: 5380)" in done.stderr

@@ -66,23 +66,26 @@ def test_nothing_is_wrong(host, root):
 
 
 @pytest.mark.parametrize("resolv, state, what", [
-    (f"nameserver {WORLD}\n", "error", f"the name server {WORLD} does not know service.local: NXDOMAIN"),
+    (f"nameserver {WORLD}\n", "error", f"the name server {WORLD} cannot resolve service.local: NXDOMAIN"),
     (f"nameserver 127.0.0.1\nnameserver {WORLD}\n", "warning",
-     f"the name server {WORLD} does not know service.local (NXDOMAIN), and some programs ask all at once"),
-    ("nameserver 127.0.0.8\n", "error", "the name server 127.0.0.8 does not know service.local: Connection refused"),
+     f"the name server {WORLD} cannot resolve service.local (NXDOMAIN); "
+     "some programs query all name servers in parallel and may fail"),
+    ("nameserver 127.0.0.8\n", "error", "the name server 127.0.0.8 cannot resolve service.local: Connection refused"),
     ("nameserver 127.0.0.1:5300\n", "error",
-     "`nameserver 127.0.0.1:5300` is passed over: it should be an address, without a port"),
+     "invalid `nameserver 127.0.0.1:5300` is ignored: expected an IP address without a port"),
     (RESOLV + "options edns0 ndots:5\n", "warning",
-     "ndots:5: names of services are first asked for with each domain of `search` behind them"),
+     "ndots:5 causes extra queries: service names are first tried with each search domain appended"),
 ])
 def test_resolv_conf(host, root, resolv, state, what):
     assert findings(host, root(resolv=resolv)) == {"resolv.conf": (state, what)}
 
 
 @pytest.mark.parametrize("line, state, what", [
-    ("files", "error", "the line `hosts:` has no `dns`: programs never ask a name server"),
-    ("files mdns4 [NOTFOUND=return] dns", "error", f"`mdns4` decides about {SERVICE}, and DNS is not asked"),
-    ("files mdns4 dns", "warning", "`mdns4` asks the neighbours for names under .local first, and waits for them"),
+    ("files", "error", "the `hosts:` line does not include `dns`, so programs never query a name server"),
+    ("files mdns4 [NOTFOUND=return] dns", "error",
+     f"the `mdns4` module ends the lookup of {SERVICE} before DNS is queried"),
+    ("files mdns4 dns", "warning",
+     "the `mdns4` module tries multicast DNS first for .local names, which delays lookups"),
 ])
 def test_nsswitch_conf(host, root, line, state, what):
     assert findings(host, root(nsswitch=f"hosts: {line}\n")) == {"nsswitch": (state, what)}
@@ -95,13 +98,13 @@ def test_systemd_resolved_decides_behind_the_back_of_resolv_conf(host, root):
         assert findings(host, folder)["nsswitch"][0] == "warning"  # it has no stub that could be asked
         with host, Upstream(world, "127.0.0.53", 53):
             state, what = findings(host, folder)["nsswitch"]
-    assert state == "error" and "systemd-resolved decides whatever resolv.conf says" in what
+    assert state == "error" and "bypasses resolv.conf and uses systemd-resolved" in what
 
 
 def test_an_old_entry_in_hosts(host, root):
     folder = root(hosts=f"127.0.0.1 localhost\n10.0.0.1 old {SERVICE.upper()} # since 2019\n")
     assert findings(host,
-                    folder) == {"hosts": ("error", f"/etc/hosts says that {SERVICE} is 10.0.0.1, and DNS is not asked")}
+                    folder) == {"hosts": ("error", f"/etc/hosts maps {SERVICE} to 10.0.0.1, which overrides DNS")}
     assert "hosts" not in findings(host, folder, "other")
 
 
@@ -128,7 +131,7 @@ def test_the_root_is_unknown_in_a_closed_network(host, root, server):
         other = server(dns="127.0.0.11:53", options={"forward.upstreams": "127.0.0.10"})
         found = findings(host, root(resolv="nameserver 127.0.0.11\n"), "-s", f"127.0.0.1:{other.registry_port}")
     state, what = found.pop("forwarding")
-    assert found == {} and state == "warning" and what.endswith("for the name servers of the root, this came: REFUSED")
+    assert found == {} and state == "warning" and what.endswith("for the root NS records failed: REFUSED")
 
 
 def test_the_server_keeps_its_upstreams(host, root, server):
@@ -138,7 +141,7 @@ def test_the_server_keeps_its_upstreams(host, root, server):
         other = server(dns="127.0.0.12:53", dev=False, config=f"[forward]\nupstreams = {folder}/etc/resolv.conf\n")
     args = ["--root", folder, "-s", f"127.0.0.1:{other.registry_port}"]
     text = host.output(host.server.client, *args[2:], "doctor", *args[:2], "--snippet", "resolv")
-    assert text.startswith(f"# First: upstreams = {WORLD} in [forward] of {other.path('rollcalld.conf')}, ")
+    assert text.startswith(f"# First: set upstreams = {WORLD} in [forward] of {other.path('rollcalld.conf')}, ")
     _, found = host.doctor(*args)
     first, then = [f for f in found if f["check"] == "resolv.conf"]
     assert (first["file"], first["lines"]) == (other.path("rollcalld.conf"), f"[forward]\nupstreams = {WORLD}\n")
@@ -148,7 +151,7 @@ def test_the_server_keeps_its_upstreams(host, root, server):
     other.wait_log("event=reloaded")
     root(resolv=then["lines"])
     status, found = host.doctor(*args)
-    assert status == 0 and texts(found, "forwarding") == ["rollcalld forwards all other names"]
+    assert status == 0 and texts(found, "forwarding") == ["rollcalld forwards out-of-zone queries"]
 
 
 # ── the server ──
@@ -176,9 +179,9 @@ def test_the_server_is_found_by_its_dns(host):
     status, found = host.doctor("-s", "127.0.0.1:1", "web")
     assert status == 0, found
     assert found[0]["state"] == "warning" \
-        and found[0]["message"].endswith("Connection refused; but one answers DNS on 127.0.0.1")
-    assert texts(found, "lookup") == [f"programs find {SERVICE}: {SERVICE_ADDRESS}",
-                                      f"programs find web: {SERVICE_ADDRESS}"]
+        and found[0]["message"].endswith("Connection refused; however, rollcalld responds to DNS queries on 127.0.0.1")
+    assert texts(found, "lookup") == [f"the system resolver resolves {SERVICE}: {SERVICE_ADDRESS}",
+                                      f"the system resolver resolves web: {SERVICE_ADDRESS}"]
 
 
 def test_only_the_dns_of_the_server_can_be_reached(host):
@@ -188,8 +191,8 @@ def test_only_the_dns_of_the_server_can_be_reached(host):
 
 
 @pytest.mark.parametrize("address, what", [
-    ("127.0.0.1:54", "127.0.0.1 port 54 does not answer: Connection refused"),
-    (WORLD, f"{WORLD} port 53 answers, but does not have the domain service.local: NXDOMAIN"),
+    ("127.0.0.1:54", "cannot query 127.0.0.1 port 54: Connection refused"),
+    (WORLD, f"{WORLD} port 53 responds, but does not serve the domain service.local: NXDOMAIN"),
 ])
 def test_a_wrong_address(host, root, address, what):
     """What would be compared with the server's answers is left out."""
@@ -251,10 +254,10 @@ def test_etcd_is_gone(cluster, server, root):
         done = node.cli("doctor", "--json", "--root", root(), check=False)
         return {f["check"]: f for f in reversed(json.loads(done.stdout))}
 
-    assert doctor(c[0])["etcd"]["message"] == "etcd answers" and "etcd" not in doctor(alone)
+    assert doctor(c[0])["etcd"]["message"] == "etcd is reachable" and "etcd" not in doctor(alone)
     c.etcd.stop()
     wait_until(lambda: alone.call("INFO", "import")["import_stalled"], what="the server that is alone notices")
-    assert "services that others write to etcd stay as they were: " in doctor(alone)["etcd"]["message"]
+    assert "the import of services from etcd is stalled: " in doctor(alone)["etcd"]["message"]
     wait_until(lambda: c[0].call("INFO", "cluster")["fresh"] == 0, what="the node notices")
     found = doctor(c[0])
     assert found["etcd"]["state"] == "error" and "systemctl start etcd" in found["etcd"]["advice"]
@@ -271,20 +274,20 @@ def test_a_service_that_is_not_there(host, name, command):
     status, found = host.doctor(name)
     assert status == 1
     assert found[-1] == {"check": "lookup", "state": "error", "command": command,
-                         "message": f"the server itself has no address for {name}.service.local: NXDOMAIN"}
+                         "message": f"rollcalld has no address for {name}.service.local: NXDOMAIN"}
 
 
 def test_a_service_without_a_served_instance(host):
     host.server.call("REGISTER", "sick", "10.77.0.98", 80, "TTL", 0)
     host.server.call("DRAIN", "sick", "10-77-0-98-80")
     _, found = host.doctor("sick")
-    assert found[-1]["message"] == "the server itself has no address for sick.service.local: 1 registered, 0 served"
+    assert found[-1]["message"] == "rollcalld has no address for sick.service.local: 1 registered, 0 served"
 
 
 def test_names_as_dig_prints_them(host):
     host.write("resolv.conf", RESOLV)
     status, found = host.doctor(f"{SERVICE}.", "--domain", "service.local.")
-    assert status == 0 and texts(found, "lookup") == [f"programs find {SERVICE}: {SERVICE_ADDRESS}"]
+    assert status == 0 and texts(found, "lookup") == [f"the system resolver resolves {SERVICE}: {SERVICE_ADDRESS}"]
 
 
 @pytest.mark.parametrize("args",
@@ -297,8 +300,8 @@ def test_a_wrong_command_line(host, args):
 def test_a_domain_that_the_server_does_not_have(host, root):
     status, found = host.doctor("--root", root(), "--domain", "foo.example")
     assert status == 1
-    assert " has the domain service.local and " in found[0]["message"]
-    assert "does not have the domain foo.example: " in texts(found, "dns")[0]
+    assert " serves the domain service.local and " in found[0]["message"]
+    assert "does not serve the domain foo.example: " in texts(found, "dns")[0]
 
 
 def test_programs_are_told_something_else(host):
@@ -307,7 +310,8 @@ def test_programs_are_told_something_else(host):
     status, found = host.doctor()
     host.write("hosts", "127.0.0.1 localhost\n")
     assert status == 1
-    assert found[-1]["message"] == f"programs are told that {SERVICE} is 10.0.0.1, which the server does not say"
+    assert found[-1]["message"] == (f"the system resolver resolves {SERVICE} to 10.0.0.1, "
+                                    "an address that rollcalld does not serve for it")
 
 
 def test_programs_are_told_of_another_region(host, server):
@@ -321,7 +325,7 @@ def test_programs_are_told_of_another_region(host, server):
     host.write("hosts", f"10.2.0.1 {SERVICE}\n")
     _, found = host.doctor("-s", f"127.0.0.1:{other.registry_port}")
     host.write("hosts", "127.0.0.1 localhost\n")
-    assert texts(found, "lookup") == [f"programs find {SERVICE}: 10.2.0.1"]
+    assert texts(found, "lookup") == [f"the system resolver resolves {SERVICE}: 10.2.0.1"]
 
 
 def test_short_names(host):
@@ -340,8 +344,8 @@ def test_a_silent_name_server_keeps_nobody(host):
         status, found = host.doctor("--timeout", "500ms")
     assert status == 1
     assert {f["check"]: f["message"] for f in found if f["state"] == "error"} == {
-        "resolv.conf": "the name server 127.0.0.6 does not know service.local: no answer",
-        "lookup": f"programs do not find {SERVICE}: no answer in time"}
+        "resolv.conf": "the name server 127.0.0.6 cannot resolve service.local: no response",
+        "lookup": f"the system resolver cannot resolve {SERVICE}: timed out"}
 
 
 # ── for people ──
@@ -350,7 +354,7 @@ def test_a_silent_name_server_keeps_nobody(host):
 def test_the_text_has_the_fix(host, root):
     done = host.output(host.server.client, "-s", f"127.0.0.1:{host.server.registry_port}", "doctor", "--root",
                        root(resolv=f"nameserver {WORLD}\n"))
-    assert f"""error    resolv.conf the name server {WORLD} does not know service.local: NXDOMAIN
+    assert f"""error    resolv.conf the name server {WORLD} cannot resolve service.local: NXDOMAIN
          in /etc/resolv.conf:
 """ in done
     assert "\n             nameserver 127.0.0.1\n             search service.local\n" in done
@@ -364,7 +368,7 @@ def test_snippets(host):
     assert "DNS=[2001:db8::53]:5353\nDomains=~svc.internal\n" in text
     assert "stub-addr: 10.0.0.53@53\n" in snippet("--dns", "10.0.0.53", "--snippet", "unbound")
     assert "forwarders { 10.0.0.53 port 5300; };" in snippet("--dns", "10.0.0.53:5300", "--snippet", "bind")
-    assert "there are bind, coredns, dnsmasq, " in snippet("--snippet", "djbdns")
+    assert "expected one of bind, coredns, dnsmasq, " in snippet("--snippet", "djbdns")
     for name in ("resolv", "networkmanager"):  # they know no ports
         text = snippet("--dns", "10.0.0.53:5300", "--snippet", name)
         assert "nameserver" not in text and "[dns]\nlisten = 10.0.0.53:53\n" in text

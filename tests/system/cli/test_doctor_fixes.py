@@ -50,7 +50,7 @@ def advice(host):
 def assert_well(host):
     status, findings = host.doctor()
     assert status == 0 and {f["state"] for f in findings} == {"ok"}, findings
-    assert findings[-1]["message"] == f"programs find {SERVICE}: {SERVICE_ADDRESS}"
+    assert findings[-1]["message"] == f"the system resolver resolves {SERVICE}: {SERVICE_ADDRESS}"
     assert host.finds(SERVICE) == [SERVICE_ADDRESS]
     assert host.finds(OUTSIDE) == [ADDRESS]
 

@@ -27,9 +27,9 @@ def test_events(server):
 
 def test_silence(server):
     s = server()
-    assert s.cli("silence").stderr == "nothing is silent\n"
+    assert s.cli("silence").stderr == "no active silences\n"
     s.cli("silence", "--note", "deploying", "web", "2h")
-    assert s.cli("silence", "wbe", "0").stderr == "nobody is registered as wbe now\n"
+    assert s.cli("silence", "wbe", "0").stderr == "warning: service wbe has no registered instances\n"
     assert s.cli("silence", "db-*", "30").stderr == ""
     head, web, db = s.cli("silence").stdout.splitlines()
     assert re.fullmatch(r"web +(2h|1h59m|71\d\ds|119m) +deploying", web) and db.startswith("db-* ")

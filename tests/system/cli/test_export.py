@@ -44,7 +44,7 @@ def test_what_is_exported_is_imported_as_the_same(server):
     first = written(one)
     assert [json.loads(first)["services"][i]["id"] for i in range(3)] == ["10-0-0-8-82", "10-0-0-5-8080", "six"]
     done = other.cli("import", "-", stdin=first)
-    assert done.stdout.startswith("registered 6 instances\n2 of them have a lease ") and done.stderr == ""
+    assert done.stdout.startswith("registered 6 instances\n2 of these instances will expire ") and done.stderr == ""
     assert written(other) == first
     assert other.call("LIST", "user_service")[0][:6] == one.call("LIST", "user_service")[0][:6]
 
@@ -85,7 +85,8 @@ def test_a_draining_instance_drains_after_an_import_too(server):
     other.cli("import", "-", stdin=text)
     assert written(other) == text and other.ask("web.service.local", "A") == []
     assert written(s,
-                   "--format", "nginx").endswith("upstream web {\n    server 127.0.0.1:1 down; # there is nobody\n}\n")
+                   "--format", "nginx").endswith(
+        "upstream web {\n    server 127.0.0.1:1 down; # placeholder: no instances available\n}\n")
     assert "server 10.0.0.1:80 weight=1 down;" in written(s, "--format", "nginx", "--all")
 
 
@@ -151,7 +152,7 @@ def test_the_file_is_touched_only_by_another_text(server):
     assert s.cli("export", "-o", path).stdout == f"wrote {path}: 1 instance of 1 service\n"
     os.chmod(path, 0o640)
     before = written_when(path)
-    assert s.cli("export", "-o", path).stdout == f"no change of {path}: 1 instance of 1 service\n"
+    assert s.cli("export", "-o", path).stdout == f"unchanged {path}: 1 instance of 1 service\n"
     assert written_when(path) == before
     s.call("REGISTER", "web", "10.0.0.2", 80, "TTL", 0)
     assert json.loads(s.cli("export", "-o", path, "--json").stdout) == {
@@ -167,7 +168,7 @@ def test_the_serial_of_a_zone_is_no_change(server):
     serials = []
     for port in (81, 82):
         s.cli("export", "--format", "zone", "-o", path)
-        assert s.cli("export", "--format", "zone", "-o", path).stdout.startswith("no change")
+        assert s.cli("export", "--format", "zone", "-o", path).stdout.startswith("unchanged ")
         serials.append(int(re.search(r"(\d+) ; serial", open(path).read()).group(1)))
         s.call("REGISTER", "web", "10.0.0.1", port, "TTL", 0)
     s.cli("export", "--format", "zone", "-o", path)
@@ -185,7 +186,7 @@ def test_a_command_runs_when_the_file_has_changed(server):
     assert open(log).read() == open(path).read()
     s.call("REGISTER", "web", "10.0.0.2", 80, "TTL", 0)
     done = s.cli("export", "--format", "nginx", "-o", path, "--", "sh", "-c", "exit 7", check=False)
-    assert done.returncode == 7 and done.stderr == "rollcall: sh ended with status 7\n"
+    assert done.returncode == 7 and done.stderr == "rollcall: command sh exited with status 7\n"
     done = s.cli("export", "-o", s.path("y"), "--", "no-such-program", check=False)
     assert done.returncode == 127 and os.path.exists(s.path("y"))
 
@@ -199,13 +200,13 @@ def test_too_few_instances_write_nothing(server):
     s.cli("export", "--format", "hosts", "-o", path, "--min-instances", 3, "--min-instances", "WEB=2")
     before = open(path).read()
     s.call("DRAIN", "web", "10-0-0-2-80")
-    for minimum, what in (("3", "2 served instances, and --min-instances wants 3"),
-                          ("web=2", "1 served instance of web, and --min-instances wants 2"),
-                          ("other=1", "0 served instances of other, and --min-instances wants 1")):
+    for minimum, what in (("3", "2 served instances, but --min-instances requires 3"),
+                          ("web=2", "1 served instance of web, but --min-instances requires 2"),
+                          ("other=1", "0 served instances of other, but --min-instances requires 1")):
         done = s.cli("export", "--format", "hosts", "-o", path, "--min-instances", minimum, check=False)
-        assert done.returncode == TOO_FEW and done.stderr == f"rollcall: {path} is not written: {what}\n"
+        assert done.returncode == TOO_FEW and done.stderr == f"rollcall: {path} was not written: {what}\n"
     done = s.cli("export", "--format", "hosts", "--all", "--min-instances", 3, check=False)
-    assert done.returncode == TOO_FEW and done.stdout == "" and "nothing is written" in done.stderr
+    assert done.returncode == TOO_FEW and done.stdout == "" and "nothing was written" in done.stderr
     assert open(path).read() == before
     s.cli("export", "--format", "hosts", "-o", path, "--min-instances", "2")
     assert open(path).read() != before
@@ -213,19 +214,19 @@ def test_too_few_instances_write_nothing(server):
 
 @pytest.mark.parametrize("args, why", [
     (("--format", "ngin"), "did you mean nginx?"),
-    (("--format", "haproxy", "--domain", "x"), "--domain: not with --format haproxy"),
-    (("--format", "hosts", "--ns", "x"), "--ns and --zone-ttl: not with --format hosts"),
-    (("--port", "x"), "--port: not with --format services"),
-    (("--format", "zone", "--domain", "a..b"), "should be a domain name"),
-    (("--format", "zone", "--ns", "a\nb"), "should be a domain name"),
-    (("--format", "zone", "--zone-ttl", "soon"), "should be a duration"),
-    (("--min-instances", "web="), "should be a number, or SERVICE=number"),
-    (("--min-instances", "-1"), "should be a number, or SERVICE=number"),
-    (("--watch",), "--watch needs --output FILE"),
-    (("--interval", "1s"), "--interval needs --watch"),
-    (("--", "true"), "a command needs --output FILE"),
-    (("-o", "x", "--"), "behind -- a command is missing"),
-    (("-o", ""), "--output lacks its value"),
+    (("--format", "haproxy", "--domain", "x"), "--domain cannot be used with --format haproxy"),
+    (("--format", "hosts", "--ns", "x"), "--ns and --zone-ttl cannot be used with --format hosts"),
+    (("--port", "x"), "--port cannot be used with --format services"),
+    (("--format", "zone", "--domain", "a..b"), "expected a domain name"),
+    (("--format", "zone", "--ns", "a\nb"), "expected a domain name"),
+    (("--format", "zone", "--zone-ttl", "soon"), "expected a duration"),
+    (("--min-instances", "web="), "expected a number or SERVICE=number"),
+    (("--min-instances", "-1"), "expected a number or SERVICE=number"),
+    (("--watch",), "--watch requires --output FILE"),
+    (("--interval", "1s"), "--interval requires --watch"),
+    (("--", "true"), "a command after -- requires --output FILE"),
+    (("-o", "x", "--"), "missing command after --"),
+    (("-o", ""), "--output requires a value"),
 ])
 def test_a_wrong_command_line_says_what_is_right(idle, args, why):
     done = idle.cli("export", *args, check=False)
@@ -235,7 +236,7 @@ def test_a_wrong_command_line_says_what_is_right(idle, args, why):
 def test_what_goes_wrong_leaves_the_file(server):
     s = server()
     s.write("x", "old\n")
-    for args, status, why in ((("-o", s.folder), USAGE, "is no file that could be replaced"),
+    for args, status, why in ((("-o", s.folder), USAGE, "not a regular file"),
                               (("-o", "/no-such-folder/x"), REFUSED, "No such file or directory"),
                               (("-o", s.path("x"), "-s", "127.0.0.1:1"), UNREACHABLE, "cannot reach rollcalld")):
         done = s.cli("export", *args, check=False)
@@ -271,7 +272,7 @@ def test_a_reply_need_not_fit_into_the_output_of_a_connection(server):
 def test_import_registers_all_or_says_why_not(server):
     s = server(options={"registry.lease_max": "1h"})
     s.write("good.json", '{"services": {"web": ["10.0.0.1:80", {"address": "10.0.0.2", "port": 80, "lease": "10m"}]}}')
-    assert s.cli("import", "--dry-run", s.path("good.json")).stdout.startswith("the file is right: 2 instances\n")
+    assert s.cli("import", "--dry-run", s.path("good.json")).stdout.startswith("the file is valid: 2 instances\n")
     assert s.call("LIST") == []
     done = s.cli("import", s.path("good.json"), "--json")
     assert json.loads(done.stdout) == {"event": "imported", "file": s.path("good.json"), "instances": 2, "leased": 1,

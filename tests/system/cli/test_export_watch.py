@@ -120,16 +120,16 @@ def test_a_restart_of_the_server_keeps_the_file(server):
         p.wait_line("wrote")
         before, inode = read(path), os.stat(path).st_ino
         s.stop()
-        p.wait_error("trying again, ")
+        p.wait_error("retrying and leaving ")
         stays(lambda: read(path) == before, 0.3)
         s.start()  # with nobody registered
-        p.wait_error("0 served instances, and --min-instances wants 1")
+        p.wait_error("0 served instances, but --min-instances requires 1")
         assert read(path) == before and os.stat(path).st_ino == inode
         register(s, 9)
         wait_until(lambda: "10.0.0.9" in read(path))
         assert "10.0.0.1:" not in read(path)
         assert p.terminate() == 0
-        assert p.stderr().count("trying again") == 1 and p.stderr().count("--min-instances") == 1
+        assert p.stderr().count("retrying") == 1 and p.stderr().count("--min-instances") == 1
 
 
 def test_a_file_may_become_empty_if_that_is_said(server):
@@ -172,7 +172,7 @@ def test_a_silent_server_is_noticed(server):
     with export(s, path, "--format", "hosts", "--timeout", "300ms") as p:
         p.wait_line("wrote")
         s.signal(signal.SIGSTOP)
-        p.wait_error("trying again, ")
+        p.wait_error("retrying and leaving ")
         s.signal(signal.SIGCONT)
         register(s, 2)
         wait_until(lambda: "10.0.0.2" in read(path))
@@ -211,7 +211,7 @@ def test_a_file_that_cannot_be_written_is_tried_again(server):
     folder = s.path("sub")
     register(s, 1)
     with export(s, os.path.join(folder, "hosts"), "--format", "hosts") as p:
-        p.wait_error("No such file or directory; trying again")
+        p.wait_error("No such file or directory; retrying")
         os.mkdir(folder)
         wait_until(lambda: "10.0.0.1" in (read(os.path.join(folder, "hosts")) or ""))
         assert p.terminate() == 0
@@ -222,7 +222,7 @@ def test_a_command_that_fails_is_said_and_the_next_change_runs_it_again(server):
     path = s.path("hosts")
     register(s, 1)
     with export(s, path, "--format", "hosts", "--", "sh", "-c", f"cp {path} {s.path('copy')}; exit 3") as p:
-        p.wait_error("sh ended with status 3")
+        p.wait_error("command sh exited with status 3")
         register(s, 2)
         wait_until(lambda: "10.0.0.2" in (read(s.path("copy")) or ""))
         assert p.terminate() == 0

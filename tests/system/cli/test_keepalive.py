@@ -46,7 +46,7 @@ def test_keep_outlives_the_server(server):
     with CliProcess(s, "register", "--keep", "web", "10.0.0.1", "80", "--ttl", "3s") as cli:
         cli.wait_line("registered")
         s.stop()
-        cli.wait_error("trying again")
+        cli.wait_error("retrying")
         s.restart()
         cli.wait_line("registered again: web 10-0-0-1-80, lease 3s")
         assert s.ask("web.service.local", "A") == ["10.0.0.1"]
@@ -65,7 +65,7 @@ def test_keep_goes_to_another_server(server):
         other.signal(signal.SIGSTOP)
         wait_until(lambda: third.ask("web.service.local", "A") == ["10.0.0.1"], what="a silent server is left")
         assert cli.terminate() == 0
-        assert "trying again" not in cli.stderr()
+        assert "retrying" not in cli.stderr()
 
 
 def test_a_question_goes_to_another_server(server):
@@ -80,9 +80,9 @@ def test_a_question_goes_to_another_server(server):
 def test_keep_waits_for_a_server_that_is_not_there_yet(server):
     s = server()
     with CliProcess(s, "register", "--keep", "web", "10.0.0.1", "80", registry="127.0.0.1:1") as cli:
-        cli.wait_error("trying again")
+        cli.wait_error("retrying")
         assert cli.terminate() == 0
-        assert cli.stderr().count("trying again") == 1
+        assert cli.stderr().count("retrying") == 1
 
 
 def test_keep_ends_at_once_though_the_server_hangs(server):
@@ -132,7 +132,7 @@ def test_watch_shows_what_is_there_and_what_changes(server):
         s.call("REGISTER", "both", "10.0.0.1,2001:db8::1", 80)
         assert " 10.0.0.1:80,[2001:db8::1]:80  passing" in text.wait_line("registered", count=2)
         s.call("DEREGISTER", "web", "10-0-0-1-80")
-        assert text.wait_line("deregistered").endswith("passing -> gone")
+        assert text.wait_line("deregistered").endswith("passing -> removed")
         last = json.loads(lines.wait_line("deregistered"))
         assert last["service"] == "web" and last["old"] == "passing" and last["port"] == 80
         events = [json.loads(line) for line in lines.lines()]
@@ -158,7 +158,7 @@ def test_watch_goes_on_where_it_was_after_a_lost_connection(server):
         s.call("REGISTER", "web", "10.0.0.2", 80, "TTL", 0)
         cli.wait_line("registered")
         relay.cut()
-        cli.wait_error("connecting again")
+        cli.wait_error("reconnecting")
         s.call("REGISTER", "web", "10.0.0.3", 80, "TTL", 0)
         cli.wait_line("registered", count=2)
         assert [json.loads(line)["id"][:8] for line in cli.lines()] == ["10-0-0-1", "10-0-0-2", "10-0-0-3"]

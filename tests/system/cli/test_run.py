@@ -152,7 +152,7 @@ def test_a_port_that_never_opens(server):
     s = server()
     with run(s, "--wait-port", "200ms", program=["sleep", "60"]) as cli:
         assert cli.end() == 1
-        assert "nothing accepts connections on 127.0.0.1 port" in cli.stderr()
+        assert "timed out waiting for 127.0.0.1 port" in cli.stderr()
 
 
 def test_wait_port_0_registers_at_once(server):
@@ -182,7 +182,7 @@ def test_without_a_server_the_program_runs_all_the_same(server):
     with run(s, registry="127.0.0.1:1", program=["sh", "-c", "sleep 1; exit 9"], port=free_port()) as cli:
         assert cli.end() == 9
     with run(s, "--wait-port", "0", registry="127.0.0.1:1", program=["sh", "-c", "sleep 1; exit 9"]) as cli:
-        cli.wait_error("trying again")
+        cli.wait_error("retrying")
         assert cli.end() == 9
 
 
@@ -216,7 +216,7 @@ def test_killing_the_client_ends_the_program_and_the_lease(server):
 def test_the_command_stands_behind_the_dashes(server):
     s = server()
     done = s.cli("run", "--service", "web", "--port", "80", "true", check=False)
-    assert done.returncode == 2 and "the command stands behind --, as -- true" in done.stderr
+    assert done.returncode == 2 and 'missing -- before the command "true"' in done.stderr
     assert s.cli("run", "--service", "web", "--", "true", check=False).returncode == 2
     assert s.cli("run", "--service", "web", "--port", "80", "--", check=False).returncode == 2
 

@@ -235,7 +235,7 @@ def test_status_warns_of_a_full_etcd(cluster):
     wait_until(lambda: len(json.loads(c[0].cli("--json", "status").stdout)["cluster"]["warnings"]) == 2,
                what="two warnings")
     shown = c[0].cli("status").stdout
-    assert "warning: no node compacts etcd" in shown
+    assert "warning: etcd compaction is disabled" in shown
     assert re.search(r"^warning: etcd 127\.0\.0\.1:\d+ has used \d+ % of its quota", shown, re.M)
     wait_until(lambda: "space of etcd" in str(c[0].call("EVENTS")), what="whoever wants to hear of troubles is told")
 

@@ -338,7 +338,7 @@ def test_programs(server):
         head, _empty, text, body = f.read().split("\n")
     assert (head, text) == ("one two tell test message for tell", "Nothing has happened")
     assert json.loads(body)["summary"] == "test message for tell"
-    assert_fails(s, "fail", "", "not delivered: exit 1")
+    assert_fails(s, "fail", "", "cannot deliver the test notification: exit 1")
     assert_arrives(s, "letter", s.path("sendmail"))
     with open(s.path("letter"), encoding="utf-8", newline="") as f:
         arguments, _date, sender, text = f.read().split("\n", 3)

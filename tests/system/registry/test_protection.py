@@ -45,7 +45,7 @@ def test_leases_that_end_at_once_are_served_with_a_guard(server):
     assert state(s, "web", "i0") == "lost" and 1 <= instance(s, "web", "i0")["state_remaining"] <= 3600
     assert info(s, "services_protected") == 1 and info(s, "protections_total") == 1 and info(s, "state_lost") == N
     listing = s.cli("ls").stdout
-    assert re.search(r"web +10 +10 +10 lost, guarded for (1h|\d+[ms])", listing), listing
+    assert re.search(r"web +10 +10 +10 lost, protection mode for (1h|\d+[ms])", listing), listing
     assert re.search(r"i0 .* lost (1h|\d+[ms])\S*, served", s.cli("ls", "web").stdout)
     s.wait_log("event=protection_started service=web")
 

@@ -44,7 +44,7 @@ static void nodes_stand_by_name(void **state)
                              cluster_figures_write),
                         "\nNODE  ADDRESS        STATE         INSTANCES\n"
                         "a     10.0.0.1:5380  live, leader  12\n"
-                        "b     10.0.0.2:5380  gone          3\n");
+                        "b     10.0.0.2:5380  down          3\n");
 }
 
 static void what_is_wrong_is_said(void **state)
@@ -55,13 +55,14 @@ static void what_is_wrong_is_said(void **state)
                 MEMBER("4", "db_bytes=0,no_space=0,failing=tried twice, no answer");
     const char *text = show(info, as_json);
     assert_null(strstr(text, "etcd 10.0.0.1:2379 "));
-    assert_non_null(strstr(text, "\"warnings\":[\"no node compacts etcd "));
+    assert_non_null(strstr(text, "\"warnings\":[\"etcd compaction is disabled "));
     assert_non_null(strstr(text, "\"etcd 10.0.0.2:2379 has used 70 % of its quota"));
-    assert_non_null(strstr(text, "\"etcd 10.0.0.3:2379 takes no writes"));
+    assert_non_null(strstr(text, "\"etcd 10.0.0.3:2379 has exceeded its quota and rejects writes"));
     assert_non_null(strstr(
-        text, "\"etcd 10.0.0.4:2379 does not answer (`systemctl start etcd` on its host): tried twice, no answer\"]"));
+        text,
+        "\"etcd 10.0.0.4:2379 is not responding (run `systemctl start etcd` on its host): tried twice, no answer\"]"));
     assert_non_null(strstr(text, "\"failing\":\"tried twice, no answer\"}"));
-    assert_non_null(strstr(show(info, cluster_figures_write), "\nwarning: etcd 10.0.0.4:2379 does not answer"));
+    assert_non_null(strstr(show(info, cluster_figures_write), "\nwarning: etcd 10.0.0.4:2379 is not responding"));
 }
 
 static void a_server_that_is_alone_has_none(void **state)

@@ -125,7 +125,7 @@ static void what_cannot_be_written_says_so(void **state)
     struct output o;
     struct err e = {.code = 0};
     assert_int_equal(output_begin(&o, folder, &e), ERR_BADARG);
-    assert_non_null(strstr(e.text, "is no file"));
+    assert_non_null(strstr(e.text, "not a regular file"));
     assert_int_equal(output_begin(&o, "/tmp/rollcall-no-such-folder/x", &e), ERR_UNAVAILABLE);
     assert_non_null(strstr(e.text, "cannot write /tmp/rollcall-no-such-folder/x: "));
     assert_int_equal(output_begin(&o, "/dev/null", &e), ERR_BADARG);
