@@ -35,7 +35,7 @@ AM_CONDITIONAL([WITH_HTTP], [test $with_http = yes])
 AS_IF([test $with_etcd = yes && test $with_http = yes], [is_full=yes], [is_full=no enable_tests=no])
 AM_CONDITIONAL([FULL_BUILD], [test $is_full = yes])
 
-# ── what is needed, by the name of its Debian package ──
+# ── dependencies; missing ones are reported by Debian package name ──
 missing=
 AC_DEFUN([RC_PKG], [PKG_CHECK_MODULES([$1], [$2], [], [missing="$missing $3"])])
 AC_DEFUN([RC_LIB], [
@@ -70,14 +70,14 @@ AS_IF([test "x$enable_tests" = xyes], [RC_PKG([CMOCKA], [cmocka], [libcmocka-dev
 AM_CONDITIONAL([TESTS_ON], [test "x$enable_tests" = xyes])
 
 AC_ARG_WITH([seccomp], [AS_HELP_STRING([--without-seccomp],
-  [build a rollcalld that does not filter its system calls (without this option: if libseccomp is there)])],
+  [disable system call filtering (default: enabled if libseccomp is found)])],
   [], [with_seccomp=check])
 AS_CASE([$with_seccomp],
   [yes], [RC_PKG([SECCOMP], [libseccomp >= 2.5], [libseccomp-dev])],
   [check], [PKG_CHECK_MODULES([SECCOMP], [libseccomp >= 2.5], [with_seccomp=yes],
-    [AC_MSG_WARN([no libseccomp: rollcalld will not filter its system calls. On Debian: apt-get install libseccomp-dev])])])
+    [AC_MSG_WARN([libseccomp not found: rollcalld will not filter its system calls. On Debian: apt-get install libseccomp-dev])])])
 
-AS_IF([test -n "$missing"], [AC_MSG_ERROR([missing:$missing
+AS_IF([test -n "$missing"], [AC_MSG_ERROR([missing build dependencies:$missing
 On Debian: apt-get install$missing])])
 
 # ── switches ──
@@ -97,11 +97,11 @@ AS_IF([test "x$enable_fuzzing" = xyes],
 AC_SUBST([FUZZ_ENGINE])
 AS_IF([test -n "$RC_SANITIZE"], [frees_at_exit=1], [frees_at_exit=0])
 AC_DEFINE_UNQUOTED([FREES_AT_EXIT], [$frees_at_exit],
-  [1: the server gives all memory back before it ends, so that a sanitizer finds what was leaked])
+  [1: the server frees all memory at exit, so that sanitizers can detect leaks])
 AS_IF([test "x$with_seccomp" = xyes && test -z "$RC_SANITIZE"], [has_seccomp=1], [has_seccomp=0])
 AC_DEFINE_UNQUOTED([HAVE_SECCOMP], [$has_seccomp],
-  [1: the server filters its system calls; not with sanitizers, which trace the process and map what they like])
-AC_ARG_ENABLE([werror], [AS_HELP_STRING([--enable-werror], [warnings are errors (CI)])])
+  [1: the server filters its system calls; disabled with sanitizers, which need ptrace and unrestricted mmap])
+AC_ARG_ENABLE([werror], [AS_HELP_STRING([--enable-werror], [treat compiler warnings as errors])])
 
 RC_WARN="-Wall -Wextra -Wshadow -Wstrict-prototypes -Wmissing-prototypes -Wpointer-arith -Wcast-qual -Wwrite-strings -Wundef -Wvla -Wformat=2 -Wno-unused-parameter"
 AS_IF([test "x$enable_werror" = xyes], [RC_WARN="$RC_WARN -Werror"])

@@ -1,4 +1,4 @@
-# contrib: the newcomer's run, the whole test run, and what an administrator installs
+# Demos, test and packaging scripts, systemd units and sample configurations.
 noinst_PROGRAMS += contrib/demo
 contrib_demo_SOURCES = contrib/demo.c
 contrib_demo_LDADD =
@@ -20,7 +20,7 @@ EXTRA_DIST += \
 	tests/packages
 
 if WITH_SERVER
-# systemd looks below /usr/local/lib, too; packages say systemdunitdir=/lib/systemd/system
+# systemd also searches /usr/local/lib. Packages override this with systemdunitdir=/lib/systemd/system.
 systemdunitdir = $(prefix)/lib/systemd/system
 nodist_systemdunit_DATA = contrib/systemd/rollcalld.service
 CLEANFILES += contrib/systemd/rollcalld.service

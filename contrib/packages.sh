@@ -1,13 +1,13 @@
-# Sourced by contrib/try and contrib/test: which Debian packages they need, and how they get there.
+# Debian package lists and installation functions, sourced by the scripts in contrib.
 # shellcheck shell=sh disable=SC2034 # The sourcing scripts use the package lists.
 
-# what a build needs
+# Build dependencies.
 packages_build="gcc libc6-dev make autoconf automake pkgconf libev-dev libldns-dev libinih-dev libjansson-dev
     libcurl4-openssl-dev libc-ares-dev libsqlite3-dev libnghttp2-dev libssl-dev libprotobuf-c-dev protobuf-c-compiler
     libmicrohttpd-dev libgnutls28-dev libseccomp-dev"
-# what the tour types
+# Tools used by the demo.
 packages_try="bind9-dnsutils redis-tools"
-# what the tests need; those of the npm packages for Consul run where npm is
+# Test dependencies. Tests of the Node.js Consul clients run only if npm is installed.
 packages_test="libcmocka-dev python3 python3-pytest python3-pytest-xdist python3-dnspython python3-grpcio python3-redis
     python3-aiosmtpd python3-consul python3-etcd3 curl bind9-dnsutils knot-dnsutils ldnsutils redis-tools netcat-openbsd ca-certificates openssl
     mandoc procps valgrind iproute2 systemd chromium chromium-driver openssh-client postgresql-client default-jdk-headless
@@ -16,19 +16,19 @@ packages_test="libcmocka-dev python3 python3-pytest python3-pytest-xdist python3
 packages_lint="clang-format-14 flake8 shellcheck"
 # clang builds and fuzzing
 packages_clang="clang libclang-rt-14-dev"
-# a program on etcd's client for Go: 70 seconds of compiling
+# Dependencies of the test program that uses the etcd Go client. It takes about 70 seconds to compile.
 packages_go="golang-go golang-etcd-server-dev"
 # make distcheck
 packages_dist="xz-utils"
 # contrib/package
 packages_debian="debhelper dpkg-dev libcmocka-dev python3"
 
-# a cluster's store: unpacked, because to install it starts one member
+# etcd is unpacked rather than installed, because installing it starts a server.
 packages_etcd="etcd-server etcd-client"
-# the resolvers of other hosts
+# Resolvers that the snippets in contrib/resolver are tested with.
 packages_resolvers="bind9 dnsmasq-base libnetfilter-conntrack3 libnfnetlink0 libnftables1 libnftnl11 systemd-resolved libsystemd-shared
     network-manager libcurl3-gnutls libnm0 libndp0 libteamdctl0 libmm-glib0 libbluetooth3 libnewt0.52"
-# programs that tests show files to, and the libraries they need: unpacked, because to install them starts servers
+# Third-party programs used by the tests, and their libraries. They are unpacked because installing starts servers.
 packages_unpacked="bind9-utils $packages_etcd haproxy liblua5.3-0 libopentracing-c-wrapper0 libopentracing1 nginx prometheus unbound
     libevent-2.1-7 libpython3.11 nscd libip4tc2 libkmod2 knot libcap-ng0 liblmdb0 liburcu8 $packages_resolvers"
 
@@ -52,11 +52,11 @@ packages_need() {
     as_root=
     [ "$(id -u)" -eq 0 ] || as_root=sudo
     if [ -n "$as_root" ] && ! command -v sudo >/dev/null; then
-        echo "these packages are missing, and neither root nor sudo is at hand; as root: apt-get install$missing" >&2
+        echo "cannot install missing packages without root or sudo; run as root: apt-get install$missing" >&2
         return 1
     fi
     log=$(mktemp)
-    # The lists may be missing or old: the first attempt is cheap, the second one fetches them.
+    # If the first attempt fails, the package lists may be missing or outdated. Update them and retry.
     # shellcheck disable=SC2086 # $missing is a list.
     if ! $as_root env DEBIAN_FRONTEND=noninteractive apt-get install -qy --no-install-recommends $missing >"$log" 2>&1 &&
         ! { $as_root apt-get update -q >"$log" 2>&1 &&
@@ -69,8 +69,8 @@ packages_need() {
     rm -f "$log"
 }
 
-# A clean copy of the source tree $1 in $2, without what an earlier build left in it, and with a fresh `configure`: neither
-# the tree nor its owner notices that somebody builds.
+# Copies the source tree $1 to $2 without build artifacts and generates `configure` there, so that building does not
+# modify the original tree.
 source_copy() {
     mkdir -p "$2"
     tar -C "$1" --exclude=./.git --exclude=./build --exclude='./build-*' --exclude=./autom4te.cache --exclude=./configure \

@@ -1,5 +1,5 @@
-# Sourced by contrib/try and contrib/try-cluster: how a tour tells, starts programs and ends them, and the build that it shows.
-# The sourcing script's opening comment is its help. ROLLCALL_BUILD names a folder with built programs: then nothing is built.
+# Output, process management and build functions for the demos contrib/try and contrib/try-cluster. --help prints the
+# opening comment of the sourcing script. Set ROLLCALL_BUILD to an existing build directory to skip the build.
 # shellcheck shell=bash
 
 once=
@@ -23,7 +23,7 @@ fi
 work=$(mktemp -d "${TMPDIR:-/tmp}/rollcall-try.XXXXXX")
 children=()
 
-# ── telling ──
+# ── output ──
 
 caption() { printf '\n%s%s%s\n' "$bold" "$*" "$plain"; }
 note() { printf '%s\n' "$*"; }
@@ -36,14 +36,14 @@ fail() {
     exit 1
 }
 
-# Shows a command as typed, runs it, shows its answer and keeps it in $answer.
+# Prints a command, runs it, and prints its output, which is also stored in $output.
 show() {
-    printf '%s$ %s%s\n' "$dim" "$(typed "$@")" "$plain"
-    answer=$("$@" 2>&1) || fail "this command failed: $(typed "$@"): $answer"
-    printf '%s\n' "$answer" | sed 's/^/  /'
+    printf '%s$ %s%s\n' "$dim" "$(format_command "$@")" "$plain"
+    output=$("$@" 2>&1) || fail "this command failed: $(format_command "$@"): $output"
+    printf '%s\n' "$output" | sed 's/^/  /'
 }
-# The command without the folders of this run, quoted where a shell would need it.
-typed() {
+# Formats a command for display, with shell quoting and without the temporary directory.
+format_command() {
     local word line=
     for word; do
         word=${word#"$bin/"}
@@ -53,27 +53,27 @@ typed() {
     printf '%s' "$line"
 }
 
-# Waits until a condition holds; what is waited for is part of the tour, so it has a bound and a reason to give up.
-until_true() {
+# wait_until DESCRIPTION SECONDS COMMAND...: polls until COMMAND succeeds, and aborts the demo on timeout.
+wait_until() {
     local reason=$1 seconds=$2 end
     shift 2
     end=$(($(date +%s) + seconds))
     until "$@"; do
-        [ "$(date +%s)" -lt $end ] || fail "waited $seconds s in vain: $reason"
+        [ "$(date +%s)" -lt $end ] || fail "timed out after $seconds s waiting until $reason"
         sleep 0.1
     done
 }
 
 # ── processes ──
 
-spawn() { # NAME COMMAND...: in the background, its output in a log; its pid in $spawned
+spawn() { # NAME COMMAND...: runs COMMAND in the background, logs to NAME.log and sets $spawned to its PID
     local name=$1
     shift
     "$@" >>"$work/$name.log" 2>&1 &
     spawned=$!
     children+=("$spawned")
 }
-at_the_end() {
+cleanup() {
     local status=$? i
     trap - EXIT INT TERM
     cd /
@@ -84,7 +84,7 @@ at_the_end() {
     rm -rf "$work"
     exit $status
 }
-trap at_the_end EXIT
+trap cleanup EXIT
 trap 'exit 130' INT TERM
 
 # ── the build ──
@@ -111,7 +111,7 @@ build() {
     note "done: $("$bin/rollcalld" --version | head -n 1)"
 }
 
-free_port() { # one that nothing listens on at the three demo addresses
+free_port() { # prints a TCP port that has no IPv4 listener
     local port
     for port in $(seq 8080 8180); do
         # column 2 is local address:port in hex, 0A is LISTEN

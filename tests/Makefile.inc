@@ -1,4 +1,4 @@
-# tests: scripts that look at the whole tree
+# Checks that apply to the whole source tree.
 tree_tests = \
 	tests/documents \
 	tests/generated_man \

@@ -1,4 +1,4 @@
-# Prometheus: all instances of `web`, with their ports.
+# Prometheus: scrapes all instances of the service `web`, discovered from SRV records.
 scrape_configs:
   - job_name: web
     dns_sd_configs:

@@ -77,7 +77,7 @@ libcli_a_SOURCES = \
 	src/cli/stream.c \
 	src/cli/stream.h
 
-# What `rollcall doctor` advises is what stands in contrib/resolver.
+# Embed the files in contrib/resolver, which `rollcall doctor` prints as suggested fixes.
 snippet_files = \
 	contrib/resolver/bind.conf \
 	contrib/resolver/coredns.conf \

@@ -1,5 +1,5 @@
 noinst_LIBRARIES += libetcd.a
-# Every server knows the options, so that it can reject them with an error that names --without-etcd.
+# The options are always compiled in, so that a --without-etcd build can reject them with a specific error.
 libetcd_a_SOURCES = src/etcd/options.c src/etcd/options.h
 
 if WITH_ETCD

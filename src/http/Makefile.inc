@@ -1,5 +1,5 @@
 noinst_LIBRARIES += libhttp.a
-# Every server knows the options, so that it can reject them with an error that names --without-http.
+# The options are always compiled in, so that a --without-http build can reject them with a specific error.
 libhttp_a_SOURCES = src/http/options.c src/http/options.h
 
 if WITH_HTTP
@@ -61,7 +61,7 @@ libhttp_io_a_SOURCES = \
 	src/http/io/server_private.h \
 	src/http/io/server_tls.c
 
-# The web page is part of the program.
+# Embed the files of the web page in the server binary.
 page_files = \
 	src/http/page/index.html \
 	src/http/page/style.css \

@@ -1,5 +1,5 @@
-# tests/bench: what an answer, a renewal, a check costs beside its peers. Each target writes its sections of
-# tests/bench/RESULTS.md; tests/bench/run --help has the options.
+# Benchmarks of queries, renewals and health checks, compared with other servers. Each target updates its sections of
+# tests/bench/RESULTS.md. See tests/bench/run --help for options.
 bench_tools = tests/bench/beside_etcd tests/bench/echo tests/bench/generator tests/bench/http_load tests/bench/load \
 	tests/bench/sqlite_rate tests/bench/target
 if FULL_BUILD

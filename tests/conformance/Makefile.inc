@@ -1,4 +1,4 @@
-# tests/conformance: one body for every implementation of a table of functions.
+# Conformance tests run the same cases against every implementation of an interface.
 check_PROGRAMS += tests/conformance/test_store
 TESTS += tests/conformance/test_store
 tests_conformance_test_store_SOURCES = tests/conformance/test_store.c $(heap)

@@ -1,7 +1,7 @@
 # tests/fuzz: one harness per input surface.
 #
-# `make check` replays the corpora; `tests/fuzz/run SECONDS` fuzzes. A new harness is fuzz_NAME.c, a corpus/NAME
-# folder with at least one input, and three lines here.
+# `make check` replays the corpora; `tests/fuzz/run SECONDS` runs the fuzzers. To add a harness, create fuzz_NAME.c and
+# a corpus/NAME directory with at least one input, and list the harness here.
 
 if FUZZING_ON
 fuzz_main =

@@ -1,4 +1,4 @@
-# tests/sim: whole behaviours on virtual time, told as text.
+# Simulations run scenarios on a virtual clock and compare the results with text transcripts.
 sim_tests = \
 	tests/sim/test_cluster \
 	tests/sim/test_cluster_story \
@@ -26,7 +26,7 @@ tests_sim_test_region_loss_LDADD = $(PURE_LIBS)
 tests_sim_test_etcd_model_SOURCES = tests/sim/test_etcd_model.c $(etcd_model_sources)
 tests_sim_test_etcd_model_LDADD = $(PURE_LIBS) $(CMOCKA_LIBS)
 
-# Whole clusters: tests/sim/trial.h
+# Cluster simulations; see tests/sim/trial.h
 trial_sources = $(etcd_model_sources) tests/sim/node.c tests/sim/node.h tests/sim/node_peers.c tests/sim/node_store.c \
 	tests/sim/trial.c tests/sim/trial.h tests/sim/trial_faults.c tests/sim/truth.c tests/sim/truth.h tests/sim/witness.c \
 	tests/sim/witness.h

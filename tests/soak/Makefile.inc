@@ -1,4 +1,5 @@
-# tests/soak: the long versions of the tests of the store and of the cluster. `make soak SOAK="--only kills --kills 100"`; tests/soak/run --help
+# Long-running store and cluster tests. Example: `make soak SOAK="--only kills --kills 100"`. See tests/soak/run --help
+# for options.
 EXTRA_DIST += \
 	tests/soak/RESULTS.md \
 	tests/soak/run
@@ -7,7 +8,7 @@ EXTRA_DIST += \
 soak: rollcalld rollcall tests/lib/fakes/libfault_disk.so
 	$(srcdir)/tests/soak/run --build $(abs_builddir) --results $(srcdir)/tests/soak/RESULTS.md $(SOAK)
 
-# A disk that fails when a test says so, preloaded into a server. No sanitizer in it: it comes before theirs.
+# LD_PRELOAD library that injects disk faults. It is built without sanitizers because it loads before their runtime.
 # The prefix "lib" prevents Python from importing it in place of fault_disk.py in an in-tree build.
 EXTRA_DIST += tests/lib/fakes/fault_disk.c
 if FULL_BUILD

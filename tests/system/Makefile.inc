@@ -1,3 +1,4 @@
-# tests/system: the built programs with real clients, under pytest. First of all tests, since they wait while others run.
+# System tests run the built programs against real clients under pytest. They start first because they are mostly idle
+# and can overlap with the other tests.
 TESTS += tests/system/run
 dist_check_SCRIPTS += tests/system/run
