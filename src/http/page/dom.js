@@ -1,4 +1,4 @@
-// Small helpers to build the page. Text is always set as text: names and outputs come from the network.
+// DOM and formatting functions. Strings are never inserted as HTML, because names and check output are untrusted.
 
 export const $ = (id) => document.getElementById(id)
 
@@ -29,18 +29,18 @@ export function duration(ms) {
   return `${Math.floor(s / 86400)} d ${Math.floor((s % 86400) / 3600)} h`
 }
 
-// A question in a dialog. Gives what was typed ("" without a field), or null if it was cancelled.
-export function ask({title, text, yes, field}) {
-  const dialog = $("ask")
-  setText($("ask-title"), title)
-  setText($("ask-text"), text)
-  setText($("ask-yes"), yes)
-  $("ask-input").hidden = !field
-  $("ask-input").value = ""
+// Shows a modal dialog. Resolves to the entered text ("" if there is no input field), or null if cancelled.
+export function show_dialog({title, text, yes, field}) {
+  const dialog = $("dialog")
+  setText($("dialog-title"), title)
+  setText($("dialog-text"), text)
+  setText($("dialog-yes"), yes)
+  $("dialog-input").hidden = !field
+  $("dialog-input").value = ""
   dialog.returnValue = ""
-  $("ask-no").onclick = () => dialog.close()
+  $("dialog-no").onclick = () => dialog.close()
   dialog.showModal()
   return new Promise((resolve) => {
-    dialog.onclose = () => resolve(dialog.returnValue === "yes" ? $("ask-input").value : null)
+    dialog.onclose = () => resolve(dialog.returnValue === "yes" ? $("dialog-input").value : null)
   })
 }

@@ -1,48 +1,48 @@
-// One service: its instances, what their checks say, how long their leases last, and what an operator can do to them.
+// Service detail view: instances, health check results, leases, and the drain and deregister actions.
 
-import {$, ask, duration, h, number, plural, setText} from "./dom.js"
+import {$, show_dialog, duration, h, number, plural, setText} from "./dom.js"
 import {get, request} from "./net.js"
 import {health} from "./services.js"
 
-const SHOWN_MAX = 300 // rows; more are found by search
-const RENEWED_MS = 3000 // leases are renewed without an event: look again
+const SHOWN_MAX = 300 // maximum number of rows; the search field finds the others
+const LEASE_POLL_MS = 3000 // polling interval, needed because lease renewals produce no event
 
 const section = $("service")
 let name = null
 let service = null
-let read_at = 0 // when it was read
+let fetched_at = 0 // performance.now() when `service` was fetched
 let loading = false
 let is_stale = false
 let rows = new Map()
 
 const title = h("h2", {tabindex: "-1"})
-const sum = h("p", {class: "sum"})
-const spills = h("div", {class: "spills"}) // regions whose clients are sent to others, too
+const summary = h("p", {class: "summary"})
+const spillover = h("div", {class: "spillover"}) // regions that send part of their traffic to other regions
 const search = h("input", {type: "search", placeholder: "Search instances", "aria-label": "Search instances", autocomplete: "off", oninput: () => draw()})
 const list = h("ul", {class: "instances"})
 const more = h("p", {class: "more"})
-section.append(h("a", {class: "back", href: "#/"}, "All services"), h("div", {class: "title"}, title, sum, search), spills, list, more)
+section.append(h("a", {class: "back", href: "#/"}, "All services"), h("div", {class: "title"}, title, summary, search), spillover, list, more)
 
-// ── acting ──
+// ── actions ──
 
-async function act(instance, options, query) {
+async function send_action(instance, options, query) {
   const path = `/v1/instances/${encodeURIComponent(name)}/${encodeURIComponent(instance.id)}${query}`
   try {
     await request(path, options)
   } catch (error) {
-    await ask({title: "This did not work", text: error.message, yes: "Close"})
+    await show_dialog({title: "Request failed", text: error.message, yes: "Close"})
   }
   refresh()
 }
 
-const drain = (i) => act(i, {method: "PUT"}, `?drain=${i.draining ? "no" : "yes"}`)
+const drain = (i) => send_action(i, {method: "PUT"}, `?drain=${i.draining ? "no" : "yes"}`)
 
 async function deregister(i) {
-  const text = `${i.id} (${i.address}:${i.port}) leaves ${name} at once. If it still runs and renews, it comes back.`
-  if ((await ask({title: `Deregister ${i.id}?`, text, yes: "Deregister"})) !== null) act(i, {method: "DELETE"}, "")
+  const text = `${i.id} (${i.address}:${i.port}) will be removed from ${name} immediately. If its client is still running, it may register again.`
+  if ((await show_dialog({title: `Deregister ${i.id}?`, text, yes: "Deregister"})) !== null) send_action(i, {method: "DELETE"}, "")
 }
 
-// ── drawing ──
+// ── rendering ──
 
 function new_row() {
   const row = {instance: null}
@@ -51,12 +51,12 @@ function new_row() {
   row.address = h("code")
   row.region = h("span", {class: "region"})
   row.tags = h("span", {class: "tags"})
-  row.lease = h("span", {class: "lease"}, h("span"), h("meter", {min: 0, max: 1, "aria-label": "Lease left"}))
+  row.lease = h("span", {class: "lease"}, h("span"), h("meter", {min: 0, max: 1, "aria-label": "Remaining lease time"}))
   row.drain = h("button", {type: "button", onclick: () => drain(row.instance)})
-  row.end = h("button", {type: "button", onclick: () => deregister(row.instance)}, "Deregister")
+  row.deregister = h("button", {type: "button", onclick: () => deregister(row.instance)}, "Deregister")
   row.checks = h("div", {class: "checks"})
-  row.element = h("li", {}, row.state, h("span", {class: "who"}, row.id, row.address, row.region), row.tags, row.lease,
-                  h("span", {class: "actions"}, row.drain, row.end), row.checks)
+  row.element = h("li", {}, row.state, h("span", {class: "identity"}, row.id, row.address, row.region), row.tags, row.lease,
+                  h("span", {class: "actions"}, row.drain, row.deregister), row.checks)
   return row
 }
 
@@ -67,29 +67,29 @@ function check_line(c) {
 
 function draw_lease(row) {
   const i = row.instance
-  const left = i.remaining_ms === null ? null : Math.max(0, i.remaining_ms - (performance.now() - read_at))
+  const left = i.remaining_ms === null ? null : Math.max(0, i.remaining_ms - (performance.now() - fetched_at))
   const meter = row.lease.lastElementChild
   meter.hidden = left === null
-  setText(row.lease.firstElementChild, left !== null ? duration(left) : i.file ? "from a file" : i.owner && i.lease_ms ? `kept by ${i.owner}` : "permanent")
+  setText(row.lease.firstElementChild, left !== null ? duration(left) : i.file ? "from a file" : i.owner && i.lease_ms ? `lease owned by ${i.owner}` : "permanent")
   if (left !== null) meter.value = left / i.lease_ms
   row.lease.classList.toggle("short", left !== null && left < i.lease_ms / 4)
 }
 
-// Where the server takes it to be; what it says itself may be a name that the configuration does not have.
+// Returns the region assigned by the server, or else the registered region, marked if it is not configured.
 function region_of(i) {
   if (i.in_region || !i.region) return i.in_region ?? ""
   return service.regions.length > 0 ? `${i.region} (unknown)` : i.region
 }
 
-const SENT_MAX = 4 // regions named in a line
+const TARGETS_MAX = 4 // maximum number of target regions listed per line
 
-// Nothing while the region's clients stay there.
-function spill_line({region, served, expected, answered_by: by}) {
+// Describes the spillover of a region. Returns null if all its traffic stays local.
+function spillover_line({region, served, expected, answered_by: by}) {
   const all = Object.keys(by).sort((a, b) => by[b] - by[a])
   if (expected === 0 || !all.some((r) => r !== region)) return null
-  const names = all.slice(0, SENT_MAX).map((r) => `${r} ${by[r]} %`)
-  if (all.length > SENT_MAX) names.push(`${all.length - SENT_MAX} more`)
-  return h("p", {}, `In ${region} ${Math.round((100 * served) / expected)} % are well. Its clients are answered by ${names.join(", ")}.`)
+  const names = all.slice(0, TARGETS_MAX).map((r) => `${r} ${by[r]} %`)
+  if (all.length > TARGETS_MAX) names.push(`${all.length - TARGETS_MAX} more`)
+  return h("p", {}, `Region ${region} is at ${Math.round((100 * served) / expected)} % capacity. Traffic is sent to ${names.join(", ")}.`)
 }
 
 function fill(row, i) {
@@ -104,8 +104,8 @@ function fill(row, i) {
   setText(row.region, region_of(i))
   setText(row.drain, i.draining ? "Undrain" : "Drain")
   row.drain.setAttribute("aria-label", `${i.draining ? "Undrain" : "Drain"} ${i.id}`)
-  row.end.setAttribute("aria-label", `Deregister ${i.id}`)
-  row.end.disabled = Boolean(i.file)
+  row.deregister.setAttribute("aria-label", `Deregister ${i.id}`)
+  row.deregister.disabled = Boolean(i.file)
   if (before !== now) {
     row.tags.replaceChildren(...i.tags.map((t) => h("span", {}, t)))
     row.checks.replaceChildren(...i.checks.map(check_line))
@@ -119,7 +119,7 @@ function draw() {
   if (!service) return
   const text = search.value.trim().toLowerCase()
   const found = service.instances.filter((i) => !text || `${i.id} ${i.address}:${i.port} ${region_of(i)} ${i.state} ${i.tags.join(" ")}`.toLowerCase().includes(text))
-  found.sort((a, b) => order[a.state] - order[b.state]) // stable: within a state as they were registered
+  found.sort((a, b) => order[a.state] - order[b.state]) // the stable sort keeps registration order within a state
   const next = new Map()
   found.slice(0, SHOWN_MAX).forEach((i, at) => {
     const row = rows.get(i.id) ?? new_row()
@@ -131,43 +131,43 @@ function draw() {
   rows = next
   section.dataset.state = health(service)
   setText(title, service.name)
-  const counts = `${number(service.served)} of ${plural(service.registered, "instance")} answering`
-  setText(sum, service.registered === 0 ? "No instance is registered." : counts + (service.protection_ms ? ", guarded: too few are well" : ""))
-  spills.replaceChildren(...service.regions.map(spill_line).filter(Boolean))
+  const counts = `${number(service.served)} of ${plural(service.registered, "instance")} served`
+  setText(summary, service.registered === 0 ? "No instance is registered." : counts + (service.protection_ms ? " (protection mode: too few are healthy, so unhealthy instances are also served)" : ""))
+  spillover.replaceChildren(...service.regions.map(spillover_line).filter(Boolean))
   search.hidden = service.instances.length < 8
-  setText(more, found.length > SHOWN_MAX ? `${number(found.length - SHOWN_MAX)} more: search for them.` : "")
+  setText(more, found.length > SHOWN_MAX ? `${number(found.length - SHOWN_MAX)} more instances are not shown. Use the search field to find them.` : "")
 }
 
-// ── reading ──
+// ── loading ──
 
-// Reads again; while it reads already, once more after that.
+// Reloads the service. Calls made during a request are coalesced into one further request.
 export async function refresh() {
   is_stale = true
   if (loading) return
   loading = true
   while (is_stale && name) {
     is_stale = false
-    const wanted = name
+    const requested = name
     try {
-      const found = await get(`/v1/services/${encodeURIComponent(wanted)}`)
-      if (wanted !== name) continue
+      const found = await get(`/v1/services/${encodeURIComponent(requested)}`)
+      if (requested !== name) continue
       service = found
-      read_at = performance.now()
+      fetched_at = performance.now()
       draw()
     } catch {
-      // The connection is gone, or the token has lost its right: the head of the page says so.
+      // Connection and authorization errors are already shown in the page header.
     }
   }
   loading = false
 }
 
-export function open(wanted) {
-  name = wanted
+export function open(requested) {
+  name = requested
   service = null
-  section.hidden = !wanted
+  section.hidden = !requested
   search.value = ""
-  if (wanted) {
-    setText(title, wanted)
+  if (requested) {
+    setText(title, requested)
     refresh()
   }
 }
@@ -176,5 +176,5 @@ setInterval(() => {
   if (document.hidden || !service) return
   for (const row of rows.values()) draw_lease(row)
   const is_leased = service.instances.some((i) => i.remaining_ms !== null)
-  if (is_leased && performance.now() - read_at > RENEWED_MS * (1 + service.instances.length / 200)) refresh()
+  if (is_leased && performance.now() - fetched_at > LEASE_POLL_MS * (1 + service.instances.length / 200)) refresh()
 }, 500)

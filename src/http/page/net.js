@@ -1,8 +1,8 @@
-// Requests and the stream of events. A token is asked for when the server wants one, and forgotten with the tab.
+// API requests and the event stream. Prompts for a token on HTTP 403 and keeps it until the tab is closed.
 
-import {ask} from "./dom.js"
+import {show_dialog} from "./dom.js"
 
-let asking = null
+let pending_prompt = null
 
 const token = () => sessionStorage.getItem("token")
 
@@ -10,36 +10,36 @@ function headers() {
   return token() ? {Authorization: `Bearer ${token()}`} : {}
 }
 
-// One question, however many requests were refused.
-async function askToken() {
-  asking ??= ask({title: "Token", yes: "Use it", field: true,
-                  text: "This server wants a token with the right to do this. It is kept until this tab is closed."})
-  const given = await asking
-  asking = null
-  if (given) sessionStorage.setItem("token", given)
-  else sessionStorage.removeItem("token") // a wrong one is refused even what everybody may
-  return Boolean(given)
+// Concurrent rejected requests share a single prompt.
+async function prompt_for_token() {
+  pending_prompt ??= show_dialog({title: "Token", yes: "Use token", field: true,
+                  text: "Enter an access token that permits this operation. The token is stored until this tab is closed."})
+  const entered = await pending_prompt
+  pending_prompt = null
+  if (entered) sessionStorage.setItem("token", entered)
+  else sessionStorage.removeItem("token") // an invalid token would also block anonymous access
+  return Boolean(entered)
 }
 
 export async function request(path, options = {}) {
   const used = token()
-  const reply = await fetch(path, {...options, headers: headers()})
-  if (reply.status === 403 && (token() !== used || (await askToken()))) return request(path, options)
-  if (!reply.ok) {
-    const error = new Error((await reply.text()) || `status ${reply.status}`)
-    error.status = reply.status
+  const response = await fetch(path, {...options, headers: headers()})
+  if (response.status === 403 && (token() !== used || (await prompt_for_token()))) return request(path, options)
+  if (!response.ok) {
+    const error = new Error((await response.text()) || `status ${response.status}`)
+    error.status = response.status
     throw error
   }
-  return reply
+  return response
 }
 
 export const get = async (path) => (await request(path)).json()
 
-// Calls on(type, data) for each event after revision `from`, and for the `last` ones before it, until the stream ends. fetch and not EventSource, because that
-// sends no token.
+// Calls on(type, data) for the `last` events up to revision `from` and for every later event, until the stream ends.
+// Uses fetch because EventSource cannot send an Authorization header.
 export async function follow(from, last, signal, on) {
-  const reply = await request(`/v1/events?from=${from}&last=${last}`, {signal})
-  const reader = reply.body.pipeThrough(new TextDecoderStream()).getReader()
+  const response = await request(`/v1/events?from=${from}&last=${last}`, {signal})
+  const reader = response.body.pipeThrough(new TextDecoderStream()).getReader()
   let rest = ""
   for (;;) {
     const {done, value} = await reader.read()

@@ -1,11 +1,11 @@
-// What dig would be told, and why.
+// DNS query form. Shows the response in dig format, with the server's explanation.
 
 import {$, h} from "./dom.js"
 import {get} from "./net.js"
 
 const box = $("answer")
 let domain = null // not known yet
-let offered = null
+let prefilled = null
 
 function close() {
   box.hidden = true
@@ -17,7 +17,7 @@ function message(label, sections) {
   return h("pre", {tabindex: "0", "aria-label": label}, ...lines.map((line) => h("span", {class: line.startsWith(";") ? "dim" : ""}, `${line}\n`)))
 }
 
-// The records first; what else a message has is there for who wants it.
+// Shows the records first, followed by the header and question in a collapsed section.
 function messages(text) {
   const sections = text.split("\n\n")
   const is_head = (s) => !/^;; (ANSWER|AUTHORITY|ADDITIONAL)/.test(s)
@@ -34,12 +34,12 @@ async function run() {
     const a = await get(`/v1/query?name=${encodeURIComponent(name)}&type=${type}`)
     const state = a.answers > 0 ? "passing" : a.status === "NOERROR" ? "warning" : "critical"
     box.replaceChildren(
-      h("p", {class: "verdict", "data-state": state}, h("b", {}, a.answers > 0 || a.status !== "NOERROR" ? a.status : "NODATA"),
-        h("button", {type: "button", onclick: close, "aria-label": "Close the answer"}, "Close")),
+      h("p", {class: "rcode", "data-state": state}, h("b", {}, a.answers > 0 || a.status !== "NOERROR" ? a.status : "NODATA"),
+        h("button", {type: "button", onclick: close, "aria-label": "Close the response"}, "Close")),
       h("ul", {}, ...a.explanation.map((w) => h("li", {}, w))),
       ...messages(a.text).filter(Boolean))
   } catch (error) {
-    box.replaceChildren(h("p", {class: "verdict", "data-state": "critical"}, error.message))
+    box.replaceChildren(h("p", {class: "rcode", "data-state": "critical"}, error.message))
   }
   box.hidden = false
 }
@@ -54,12 +54,12 @@ export function set_domain(d) {
   const was_unknown = domain === null
   domain = d
   $("name").placeholder = `web.${d}`
-  if (was_unknown && offered) offer(offered)
+  if (was_unknown && prefilled) prefill(prefilled)
 }
 
-// The name of the service that is looked at; null: none.
-export function offer(service) {
-  offered = service
+// Fills the form with the name of the selected service, or clears it if `service` is null.
+export function prefill(service) {
+  prefilled = service
   $("name").value = service && domain !== null ? `${service}.${domain}` : ""
   close()
 }

@@ -1,4 +1,4 @@
-// The list of services: as many rows as can be seen, whatever there is.
+// Virtualized service list: only the visible rows exist in the DOM.
 
 import {$, h, number, plural, setText} from "./dom.js"
 
@@ -8,18 +8,19 @@ const box = $("services")
 const space = box.firstElementChild
 let all = [] // names and counts, sorted
 let shown = []
-let chosen = null
+let selected = null
 const rows = new Map()
 
-// How a service is: what its dot and its colour say.
+// Returns the overall health of a service, which determines its status indicator.
 export function health(s) {
   if (s.registered === 0) return "gone"
   if (s.served === 0) return "critical"
-  if (s.served < s.registered) return "partly"
+  if (s.served < s.registered) return "partial"
   return s.states.warning ? "warning" : "passing"
 }
 
-const words = {gone: "gone", critical: "nobody answers", partly: "some are left out", warning: "with a warning", passing: "all well"}
+const labels = {gone: "no instances registered", critical: "no instances served", partial: "some instances not served",
+  warning: "some instances have warnings", passing: "all instances healthy"}
 
 function fill(row, s, i) {
   const state = health(s)
@@ -28,8 +29,8 @@ function fill(row, s, i) {
   row.dataset.state = state
   row.setAttribute("aria-posinset", i + 1)
   row.setAttribute("aria-setsize", shown.length)
-  row.setAttribute("aria-selected", s.name === chosen)
-  row.title = words[state]
+  row.setAttribute("aria-selected", s.name === selected)
+  row.title = labels[state]
   row.style.top = `${i * ROW}px`
   setText(row.children[1], s.name)
   setText(row.children[2], `${number(s.served)}/${number(s.registered)}`)
@@ -55,7 +56,7 @@ function draw() {
     fill(row, shown[i], i)
   }
   for (const row of spare) row.remove()
-  const at = shown.findIndex((s) => s.name === chosen)
+  const at = shown.findIndex((s) => s.name === selected)
   if (rows.has(at)) box.setAttribute("aria-activedescendant", `service-${at}`)
   else box.removeAttribute("aria-activedescendant")
 }
@@ -72,7 +73,7 @@ export function redraw() {
 
 function filter() {
   const text = $("find").value.trim().toLowerCase().replaceAll("_", "-")
-  const only = $("trouble").checked
+  const only = $("degraded-only").checked
   shown = all.filter((s) => (!text || s.key.includes(text)) && (!only || !["passing"].includes(health(s))))
   space.style.height = `${shown.length * ROW}px`
   setText($("found"), shown.length === all.length ? "" : `${plural(shown.length, "service")} of ${number(all.length)}`)
@@ -80,7 +81,7 @@ function filter() {
   redraw()
 }
 
-// `services`: a Map by name. Called when services come or go, or what a filter depends on has changed.
+// Rebuilds the list from `services`, a Map by name. Call it when the set of services or a filtered property changes.
 export function show(services) {
   all = [...services.values()]
   for (const s of all) s.key ??= s.name.toLowerCase().replaceAll("_", "-")
@@ -88,8 +89,8 @@ export function show(services) {
   filter()
 }
 
-export function choose(name) {
-  chosen = name
+export function select(name) {
+  selected = name
   redraw()
 }
 
@@ -99,7 +100,7 @@ function open(i) {
   const top = shown.indexOf(s) * ROW
   if (top < box.scrollTop) box.scrollTop = top
   else if (top + ROW > box.scrollTop + box.clientHeight) box.scrollTop = top + ROW - box.clientHeight
-  choose(s.name) // the next key may come before the address has changed
+  select(s.name) // the next key press may arrive before the hashchange event
   location.hash = `#/${encodeURIComponent(s.name)}`
 }
 
@@ -110,7 +111,7 @@ box.addEventListener("click", (event) => {
   if (row) location.hash = `#/${encodeURIComponent(row.dataset.name)}`
 })
 box.addEventListener("keydown", (event) => {
-  const at = shown.findIndex((s) => s.name === chosen)
+  const at = shown.findIndex((s) => s.name === selected)
   const page = Math.floor(box.clientHeight / ROW) - 1
   const to = {ArrowDown: at + 1, ArrowUp: at - 1, PageDown: at + page, PageUp: at - page, Home: 0, End: shown.length - 1}[event.key]
   if (to === undefined) return
@@ -122,7 +123,7 @@ $("find").addEventListener("keydown", (event) => {
   if (event.key === "Enter") open(0)
   if (event.key === "ArrowDown") box.focus()
 })
-$("trouble").addEventListener("change", filter)
+$("degraded-only").addEventListener("change", filter)
 document.addEventListener("keydown", (event) => {
   if (event.key === "/" && !event.target.matches("input, select, textarea")) {
     event.preventDefault()

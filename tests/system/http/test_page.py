@@ -51,7 +51,7 @@ def states(b):
 
 def test_an_instance_appears_turns_red_and_leaves(page):
     b = page.page
-    assert b.texts("#overview h2") == ["Nobody is registered yet"]
+    assert b.texts("#overview h2") == ["No services are registered"]
     page.call("REGISTER", "web", "10.0.0.5", 80, "ID", "web-1", "TTL", "1m", "CHECK", "ttl 1h")
     page.call("REPORT", "web", "web-1", "PASSING", "fine")
     b.wait(lambda: rows(b) == ["web\n1/1"])
@@ -80,13 +80,13 @@ def test_who_is_in_which_region_and_who_spills_over(server, chromium):
         s.call("REPORT", "web", one, "PASSING")
     b.open(f"http://{s.http}/#/web")
     b.wait(lambda: b.texts(".region") == ["eu", "eu", "us", "mars (unknown)", ""])
-    assert b.texts(".spills") == [""]
+    assert b.texts(".spillover") == [""]
     s.call("REPORT", "web", "a", "CRITICAL")
     s.call("REPORT", "web", "b", "CRITICAL")
-    b.wait(lambda: b.texts(".spills") == ["In eu 33 % are well. Its clients are answered by eu 55 %, us 45 %."])
+    b.wait(lambda: b.texts(".spillover") == ["Region eu is at 33 % capacity. Traffic is sent to eu 55 %, us 45 %."])
     s.call("REPORT", "web", "b", "PASSING")
     s.call("REPORT", "web", "a", "PASSING")
-    b.wait(lambda: b.texts(".spills") == [""])
+    b.wait(lambda: b.texts(".spillover") == [""])
 
 
 def shown_after_ms(page, service):
@@ -113,7 +113,7 @@ def test_the_query_box_tells_what_dig_would_and_why(page):
         page.call("REGISTER", "web", f"10.0.0.{i}", 80, "ID", f"web-{i}", "CHECK", "ttl 1h")
         page.call("REPORT", "web", f"web-{i}", status, "no answer" if i else "")
     b.type("#name", "web.service.local\n")
-    b.wait(lambda: b.texts(".verdict b") == ["NOERROR"])
+    b.wait(lambda: b.texts(".rcode b") == ["NOERROR"])
     assert b.texts("#answer li") == ["2 instances of web, 1 of them in the answers.",
                                      "web-1 is left out: it is critical, and its check said: no answer."]
     shown = b.run("return document.querySelector('#answer pre').textContent").split("\n")
@@ -133,12 +133,12 @@ def test_an_operator_drains_and_deregisters_with_a_token(server, chromium, tmp_p
     b.open(f"http://{s.http}/#/web")
     b.wait(lambda: states(b) == {"web-1": "passing"})
     b.click("[aria-label='Drain web-1']")
-    b.wait(lambda: b.texts("#ask-title") == ["Token"])
-    b.type("#ask-input", "3f0e7a6c-51f3-4a0e\n")
+    b.wait(lambda: b.texts("#dialog-title") == ["Token"])
+    b.type("#dialog-input", "3f0e7a6c-51f3-4a0e\n")
     b.wait(lambda: states(b) == {"web-1": "draining"})
     b.click("[aria-label='Deregister web-1']")
-    b.wait(lambda: b.texts("#ask-title") == ["Deregister web-1?"])
-    b.click("#ask-yes")
+    b.wait(lambda: b.texts("#dialog-title") == ["Deregister web-1?"])
+    b.click("#dialog-yes")
     b.wait(lambda: states(b) == {})
     assert s.call("LIST") == []
 
@@ -151,13 +151,13 @@ def test_who_has_no_token_is_asked_once(server, chromium, tmp_path):
     b = chromium
     b.open("about:blank")
     b.open(f"http://{s.http}/")
-    b.wait(lambda: b.texts("#ask-title") == ["Token"])
-    b.type("#ask-input", "a-wrong-one\n")
-    b.wait(lambda: b.run("return document.querySelector('#ask').open && document.querySelector('#ask-input').value "
+    b.wait(lambda: b.texts("#dialog-title") == ["Token"])
+    b.type("#dialog-input", "a-wrong-one\n")
+    b.wait(lambda: b.run("return document.querySelector('#dialog').open && document.querySelector('#dialog-input').value "
                          "=== ''"))
-    b.click("#ask-no")
+    b.click("#dialog-no")
     b.wait(lambda: b.texts("#link") == ["Permission denied"] or b.texts("#link") == ["ACL not found"])
-    assert b.texts("#ask-title") == []
+    assert b.texts("#dialog-title") == []
     b.run("sessionStorage.clear()")
 
 
@@ -177,7 +177,7 @@ def test_ten_thousand_services_are_a_screenful_of_rows(page):
     for i in range(10_000):
         pipe.execute_command("REGISTER", f"service-{i:05}", "10.0.0.5", 80, "TTL", "1h")
     pipe.execute()
-    b.wait(lambda: b.texts("#totals") == ["10,000 services, 10,000 of 10,000 instances answering"])
+    b.wait(lambda: b.texts("#totals") == ["10,000 services, 10,000 of 10,000 instances served"])
     assert len(rows(b)) < 60
     sometimes(lambda: sorted(frames_ms(b))[30] < 34,
               what="half of the frames at least take less than two of a screen's")
@@ -229,7 +229,7 @@ def test_axe_finds_nothing_serious(page, axe, is_dark, width):
             b.wait(lambda: b.texts("#changes li") and (place == "#/" or len(states(b)) == 3))
             b.type("#name", "" if place == "#/web" else "web.service.local")
             b.click("#query button")
-            b.wait(lambda: b.texts(".verdict"))
+            b.wait(lambda: b.texts(".rcode"))
             b.run(axe)
             found = b.run("return axe.run().then((r) => r.violations.map((v) => [v.impact, v.id, v.nodes.map((n) => "
                           "n.html)]))")
@@ -256,7 +256,7 @@ def test_a_picture_for_the_readme(page, tmp_path):
     b.wait(lambda: len(states(b)) == 4 and b.run("return document.querySelector('#name').value") ==
            "user_service.service.local")
     b.click("#query button")
-    b.wait(lambda: b.texts(".verdict b") == ["NOERROR"])
+    b.wait(lambda: b.texts(".rcode b") == ["NOERROR"])
     b.run("document.activeElement.blur()")
     picture = os.environ.get("ROLLCALL_PICTURE", str(tmp_path / "page.png"))
     b.screenshot(picture)
