@@ -22,7 +22,7 @@
 #define ATTRIBUTE_TABLE(ONE, MANY) \
     ONE(WEIGHT, weight, "WEIGHT n", "weight", "N", "relative load balancing weight, 1 to 65535 (default: 1)", \
         .type = ATTR_NUMBER, .min = 1, .max = 65535, .fallback = 1, .member = offsetof(struct description, weight)) \
-    ONE(PRIORITY, priority, "PRIORITY n", "priority", "N", "SRV priority, 0 to 65535; lower is preferred (default: 0)", \
+    ONE(PRIORITY, priority, "PRIORITY n", "priority", "N", "SRV priority, 0 to 65535, lowest first (default: 0)", \
         .type = ATTR_NUMBER, .max = 65535, .member = offsetof(struct description, priority)) \
     MANY(TAG, tags, "TAG t", "tag", "TAG", "add a tag; repeatable", \
         .type = ATTR_LIST, .stored_as = "tag", .is_listed_empty = true) \

@@ -153,8 +153,8 @@ def test_who_has_no_token_is_asked_once(server, chromium, tmp_path):
     b.open(f"http://{s.http}/")
     b.wait(lambda: b.texts("#dialog-title") == ["Token"])
     b.type("#dialog-input", "a-wrong-one\n")
-    b.wait(lambda: b.run("return document.querySelector('#dialog').open && document.querySelector('#dialog-input').value "
-                         "=== ''"))
+    b.wait(lambda: b.run("return document.querySelector('#dialog').open && "
+                         "document.querySelector('#dialog-input').value === ''"))
     b.click("#dialog-no")
     b.wait(lambda: b.texts("#link") == ["Permission denied"] or b.texts("#link") == ["ACL not found"])
     assert b.texts("#dialog-title") == []
