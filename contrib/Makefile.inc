@@ -66,4 +66,4 @@ EXTRA_DIST += \
 	docs/architecture.md \
 	docs/decisions \
 	docs/design \
-	docs/notify.md docs/operations.md docs/page.png docs/scale.md
+	docs/notify.md docs/operations.md docs/page.png docs/renamed.md docs/scale.md

@@ -26,7 +26,7 @@ int leader_event(struct cluster *c, const struct etcd_kv *kv, bool is_delete)
     if (is_good && n == NULL)
         return ERR_NOMEM;
     if (n != l->node)
-        cluster_log(c, LOG_LEVEL_INFO, "leader", n != NULL ? name : "nobody", "");
+        cluster_log(c, LOG_LEVEL_INFO, "leader", n != NULL ? name : "none", "");
     l->node = n;
     l->lease = kv->lease;
     l->mod = is_delete ? 0 : kv->mod_revision;

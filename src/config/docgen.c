@@ -42,7 +42,7 @@ static void sample_option(struct buf *out, const struct option *row)
     if (row->value != NULL && row->value[0] == '\0')
         len += (size_t)snprintf(note + len, sizeof(note) - len, "%s(empty by default)", len > 0 ? " " : "");
     if (row->is_fixed)
-        snprintf(note + len, sizeof(note) - len, "%s(changes with a restart only)", len > 0 ? " " : "");
+        snprintf(note + len, sizeof(note) - len, "%s(requires a restart)", len > 0 ? " " : "");
     if (note[0] != '\0')
         sample_paragraph(out, note);
     const char *value = row->value != NULL && row->value[0] != '\0' ? row->value : row->sample;
@@ -60,11 +60,11 @@ static void sample_section(struct buf *out, const struct config_section *s)
 
 void config_write_sample(const struct config_schema *schema, struct buf *out)
 {
-    buf_puts(out, "# rollcalld.conf: every option of rollcalld with its default; see rollcalld.conf(5).\n"
-                  "# Check a change with `rollcalld -t -c FILE`, then send the server a SIGHUP.\n"
+    buf_puts(out, "# rollcalld.conf: all options, with their default or an example value. See rollcalld.conf(5).\n"
+                  "# Validate changes with `rollcalld -t -c FILE`, then send SIGHUP to reload the server.\n"
                   "#\n"
-                  "# Lists are comma-separated. Durations are 500ms, 30s, 5m, 1h; sizes 4096, 64k, 8m.\n"
-                  "# A comment begins with # or ; at the beginning of a line or behind a blank.\n\n");
+                  "# Lists are comma-separated. Example durations: 500ms, 30s, 5m, 1h. Example sizes: 4096, 64k, 8m.\n"
+                  "# A comment begins with # or ; at the start of a line or after a space.\n\n");
     for (size_t i = 0; i < schema->n_sections; i++)
         sample_section(out, schema->sections[i]);
 }
@@ -114,7 +114,8 @@ static void man_option(struct buf *out, const struct option *row)
     if (bounds[0] != '\0' || row->value != NULL)
         buf_puts(out, ".br\n");
     if (bounds[0] != '\0' && strcmp(bounds, row->type->name) != 0)
-        buf_printf(out, "%s: %s.\n", row->words != NULL ? "Words" : "Bounds", bounds);
+        buf_printf(out, "%s:%c%s.\n", row->words != NULL ? "Values" : "Range",
+                   strlen(bounds) + 10 > MAN_WIDTH ? '\n' : ' ', bounds);
     if (row->value != NULL && row->value[0] != '\0')
         buf_printf(out, "Default:%c%s.\n", strlen(row->value) + 10 > MAN_WIDTH ? '\n' : ' ', row->value);
     else if (row->value != NULL)
@@ -122,7 +123,7 @@ static void man_option(struct buf *out, const struct option *row)
     if (row->dev_value != NULL)
         buf_printf(out, "With\n.Fl -dev :\n%s.\n", row->dev_value[0] != '\0' ? row->dev_value : "empty");
     if (row->is_fixed)
-        buf_puts(out, "Changes with a restart only.\n");
+        buf_puts(out, "Changing this option requires a restart.\n");
 }
 
 static void man_section(struct buf *out, const struct config_section *s)

@@ -66,34 +66,36 @@ static const char *const log_words[] = {"stderr", "syslog", NULL};
 static const struct option server_options[] = {
     {"server", "workers", &option_count, AT(server.workers), .value = "0", .dev_value = "1", .max = 256,
      .is_fixed = true,
-     .help = "Threads that answer DNS. 0 is one for each processor that the process may use, or that "
-             "cpu_affinity names."},
+     .help = "Number of threads that answer DNS queries. 0 starts one thread for each CPU listed in cpu_affinity or, "
+             "without that list, for each CPU available to the process."},
     {"server", "cpu_affinity", &option_cpus, .value = "no", .sample = "2-5", .is_fixed = true,
-     .help = "Processors to pin the workers to, one after the other: numbers and ranges, as 0,2-5. With workers = 0 "
-             "there is one worker for each. A pinned worker is preferred for the datagrams that arrive on its "
-             "processor, so spread the network card's queues over the same ones. All other threads stay free. no: the "
-             "kernel places everything."},
+     .help = "CPUs to which the DNS worker threads are pinned in order, as numbers and ranges such as 0,2-5. With "
+             "workers = 0, one worker starts per listed CPU. The kernel prefers the worker on the CPU that received a "
+             "datagram, so assign the network card's receive queues to the same CPUs. Other threads are not pinned. "
+             "The value no disables pinning."},
     {"server", "user", &option_text, AT(server.user), .value = "", .max = 31, .sample = "rollcall", .is_fixed = true,
-     .help = "The user to become once the sockets are open. Without it a server that root started becomes rollcall. It "
-             "stays root, and warns, if there is no such user or if a script has a user of its own; and with --dev. "
-             "root: it stays root."},
+     .help = "User account to which the server switches after opening its sockets. If empty, a server started as root "
+             "switches to the user rollcall. It remains root and logs a warning if that user does not exist or a "
+             "[script] section sets its own user. It also remains root with --dev. Set this option to root to run as "
+             "root deliberately."},
     {"server", "sandbox", &option_choice, AT(server.sandbox), .value = "yes", .words = sandbox_words, .is_fixed = true,
-     .help = "Once the sockets are open, the process gives up its capabilities, can gain none, and may make only the "
-             "system calls that it needs. yes: others fail, and the kernel's log tells of them. strict: the server's "
-             "log names the call, and the server ends. no: nothing is taken away. Check scripts are held less tightly, "
-             "but gain nothing by sudo or other setuid programs."},
+     .help = "Whether the server drops its capabilities and restricts its system calls with seccomp after opening its "
+             "sockets. With yes, a forbidden system call fails and the kernel logs it. With strict, the server logs "
+             "the call and exits. The value no disables the sandbox. Check scripts have fewer restrictions, but cannot "
+             "gain privileges through sudo or other setuid programs."},
     {"server", "state_dir", &option_path, AT(server.state_dir), .value = "/var/lib/rollcall", .max = PATH_BYTES,
-     .is_fixed = true, .help = "The directory for what must outlive the process."},
+     .is_fixed = true, .help = "Directory for persistent data, such as the SQLite database."},
     {"server", "log", &option_word, AT(server.log), .value = "stderr", .words = log_words, .is_fixed = true,
-     .help = "Where log lines go."},
+     .help = "Destination of log messages."},
     {"server", "log_level", &option_choice, AT(server.log_level), .value = "info", .dev_value = "debug",
-     .words = log_level_words, .help = "The least important lines that are still written."},
+     .words = log_level_words, .help = "Minimum severity of the messages that are logged."},
     {"server", "id", &option_text, AT(server.id), .value = "", .max = 255, .sample = "resolver-1", .is_fixed = true,
-     .help = "The name of this server, as it answers the questions id.server and hostname.bind (class CHAOS). Without "
-             "it the host's name."},
+     .help = "Server name returned for the CHAOS class queries id.server and hostname.bind. If empty, the host name is "
+             "used."},
 };
 
-const struct config_section server_section = {"server", OPTIONS(server_options), .help = "The process."};
+const struct config_section server_section = {
+    "server", OPTIONS(server_options), .help = "Settings of the server process: threads, privileges and logging."};
 
 static int verify_registry_listen(const struct draft_section *s, const struct config *c, struct err *e)
 {
@@ -130,64 +132,69 @@ static int registry_finish(const struct draft_section *s, struct config *c, stru
 static const struct option registry_options[] = {
     {"registry", "listen", &option_listen, LIST_AT(registry.listen, registry.n_listen),
      .value = "127.0.0.1:5380, unix:/run/rollcall/rollcall.sock", .dev_value = "127.0.0.1:5380", .is_fixed = true,
-     .help =
-         "Addresses of the rollcall protocol: address:port, [v6]:port or unix:/path. An address that other machines "
-         "can reach needs password_file or insecure. The folder of a Unix socket is made if only that one is missing."},
+     .help = "Addresses on which the server accepts rollcall protocol connections, as address:port, [v6]:port or "
+             "unix:/path. A non-loopback address requires password_file or insecure = yes. The directory of a Unix "
+             "socket is created if its parent exists."},
     {"registry", "password_file", &option_text, AT(registry.password_file), .value = "", .max = PATH_BYTES,
      .sample = "/etc/rollcall/password",
-     .help = "A file whose first line is the password that clients must give by AUTH."},
+     .help = "File whose first line is the password that protocol clients must send with the AUTH command. If no file "
+             "is set, clients need no password."},
     {"registry", "services_dir", &option_path, AT(registry.services_dir), .value = "/etc/rollcall/services.d",
      .dev_value = "", .max = PATH_BYTES, .sample = "/etc/rollcall/services.d",
-     .help = "The folder of service files, *.json, as rollcall-services(5) has them. It need not be there. It is "
-             "watched: what changes in it holds a moment later."},
+     .help = "Directory of service definition files (*.json), described in rollcall-services(5). The server watches "
+             "the directory and applies changes automatically. The directory does not have to exist."},
     {"registry", "services_address", &option_address, AT(registry.services_address), .value = "", .max = 253,
      .sample = "10.0.0.5",
-     .help = "The address of instances in service files that give none: an IPv4 address, an IPv6 address, both as "
-             "v4,v6, or the name of a host. Without it they must have their own."},
+     .help = "Default address of the instances defined in service files: an IPv4 address, an IPv6 address, both "
+             "separated by a comma, or a host name. If empty, every definition must include an address."},
     {"registry", "insecure", &option_yesno, AT(registry.insecure), .value = "no",
-     .help = "Allows listeners beyond the loopback without a password: everybody who reaches them can register and "
-             "deregister everything."},
+     .help = "Whether the rollcall protocol may listen on non-loopback addresses without a password. Any client that "
+             "can connect can then register and deregister any instance."},
     {"registry", "lease_default", &option_duration, AT(registry.options.lease_default_ms), .value = "30s",
      .min = SECOND, .max = DAY,
-     .help = "The lease of a registration that asks for none. When it ends without a renewal the instance is removed."},
+     .help = "Lease duration for registrations that do not specify one. An instance is removed if its lease is not "
+             "renewed within this time."},
     {"registry", "lease_min", &option_duration, AT(registry.options.lease_min_ms), .value = "1s", .min = SECOND,
-     .max = DAY, .help = "The shortest lease that may be asked for."},
+     .max = DAY, .help = "Minimum lease duration that a registration may request."},
     {"registry", "lease_max", &option_duration, AT(registry.options.lease_max_ms), .value = "24h", .min = SECOND,
-     .max = DAY, .help = "The longest lease that may be asked for."},
+     .max = DAY, .help = "Maximum lease duration that a registration may request."},
     {"registry", "allow_permanent", &option_yesno, AT(registry.options.allow_permanent), .value = "yes",
-     .help = "Whether TTL 0 may be asked for, a registration that stays until somebody deregisters it."},
+     .help = "Whether clients may register permanent instances (TTL 0), which never expire and must be deregistered "
+             "explicitly."},
     {"registry", "session_grace", &option_duration, AT(registry.options.session_grace_ms), .value = "5s", .max = HOUR,
-     .help = "What is left of the lease of an instance registered with SESSION when its connection closes."},
+     .help = "Grace period after which an instance registered with the SESSION option expires once its client's "
+             "connection has closed."},
     {"registry", "history", &option_count, AT(registry.history), .value = "10000", .min = 16, .max = 1000000,
      .is_fixed = true,
-     .help = "Changes that are kept for WATCH ... FROM. A watcher that asks for older ones gets a snapshot first."},
+     .help = "Number of recent registry changes retained so that clients can resume the WATCH command from an earlier "
+             "revision. A client that requests an older revision receives a full snapshot first."},
     {"registry", "clients", &option_count, AT(registry.clients), .value = "10000", .min = 1, .max = 1000000,
-     .help = "Connections at most; one more is told so and closed. With a password_file, the oldest one that has not "
-             "given the password makes room for it."},
+     .help = "Maximum number of rollcall protocol connections. Further connections receive an error and are closed. If "
+             "password_file is set, the oldest unauthenticated connection is closed instead, if there is one."},
     {"registry", "line_max", &option_size, AT(registry.line_max), .value = "64k", .min = KIB, .max = 16 * MIB,
-     .help = "Bytes of one request at most."},
+     .help = "Maximum size of a rollcall protocol request, in bytes."},
     {"registry", "output_max", &option_size, AT(registry.output_max), .value = "8m", .min = 64 * KIB, .max = 1024 * MIB,
-     .help = "Bytes of one reply at most; a larger one is an error. A client that does not read its replies is not "
-             "read from."},
+     .help = "Maximum size of a rollcall protocol reply, in bytes. A larger reply is replaced by an error. The server "
+             "stops reading requests from a client that does not read its replies."},
     {"registry", "max_services", &option_count, AT(registry.options.max_services), .value = "100000", .min = 1,
-     .max = 10000000, .help = "Services at most."},
+     .max = 10000000, .help = "Maximum number of services in the registry."},
     {"registry", "max_instances", &option_count, AT(registry.options.max_instances), .value = "10000", .min = 1,
-     .max = 1000000, .help = "Instances of one service at most."},
+     .max = 1000000, .help = "Maximum number of instances per service."},
     {"registry", "max_tags", &option_count16, AT(registry.options.limits.tags), .value = "32", .max = 256,
-     .help = "Tags of one instance at most."},
+     .help = "Maximum number of tags per instance."},
     {"registry", "max_meta", &option_count16, AT(registry.options.limits.meta), .value = "64", .max = 1024,
-     .help = "Pairs of metadata of one instance at most."},
+     .help = "Maximum number of metadata key-value pairs per instance."},
     {"registry", "max_meta_bytes", &option_size, AT(registry.options.limits.meta_bytes), .value = "4k", .max = 60 * KIB,
-     .help = "Bytes of all its metadata at most."},
+     .help = "Maximum total size of an instance's metadata, in bytes."},
     {"registry", "max_ports", &option_count16, AT(registry.options.limits.ports), .value = "16", .max = 256,
-     .help = "Named ports of one instance at most."},
+     .help = "Maximum number of named ports per instance."},
     {"registry", "max_checks", &option_count16, AT(registry.options.limits.checks), .value = "8", .max = 64,
-     .help = "Checks of one instance at most."},
+     .help = "Maximum number of health checks per instance."},
 };
 
-const struct config_section registry_section = {
-    "registry", OPTIONS(registry_options), .finish = registry_finish,
-    .help = "The protocol by which services register, and the limits of what they may register."};
+const struct config_section registry_section = {"registry", OPTIONS(registry_options), .finish = registry_finish,
+                                                .help = "Listeners for the rollcall protocol, which clients use to "
+                                                        "register service instances, and limits on registrations."};
 
 static int script_check_name(const char *name, struct err *e)
 {
@@ -217,17 +224,18 @@ static int script_finish(const struct draft_section *s, struct config *c, struct
 static const struct option script_options[] = {
     {"script", "command", &option_path, SCRIPT_AT(command), .max = 4000,
      .sample = "/usr/lib/rollcall/check-disk /srv 90",
-     .help = "The program, by its absolute path, and its arguments, split at blanks. No shell reads it: quotes, "
-             "variables and redirections mean nothing. What is checked is in its environment."},
+     .help = "Absolute path of the check program, followed by its arguments, separated by spaces. No shell is used, so "
+             "quotes, variables and redirections are not interpreted. Environment variables such as ROLLCALL_ADDRESS "
+             "and ROLLCALL_PORT identify the instance to check."},
     {"script", "user", &option_text, SCRIPT_AT(user), .value = "", .max = 31, .sample = "rollcall",
-     .help = "The user that runs it. Without it the user of the server. Where [server] user is set it can be no other, "
-             "because a server that gave up root cannot change users."},
+     .help = "User account that runs the script. If empty, the script runs as the server's user. If [server] user is "
+             "set, the two must match, because the server cannot switch users after dropping root privileges."},
     {"script", "timeout", &option_duration, SCRIPT_AT(timeout_ms), .value = "10s", .min = 100 * MS, .max = HOUR,
-     .help = "The time it may take; a check can ask for less. Then it is killed with all that it started, and the "
-             "check has failed."},
+     .help = "Maximum run time of the script. An individual check can set a shorter timeout. On timeout, the script "
+             "and its child processes are killed and the check fails."},
     {"script", "output_max", &option_size, SCRIPT_AT(output_max), .value = "64k", .min = KIB, .max = MIB,
-     .help = "Bytes that it may write. A script that writes more is killed, and the check has failed. The first line "
-             "is shown."},
+     .help = "Maximum output of the script, in bytes. A script that writes more is killed and the check fails. The "
+             "first line is reported as the check's output."},
 };
 
 const struct config_section script_section = {
@@ -238,6 +246,6 @@ const struct config_section script_section = {
     .check_name = script_check_name,
     .init = script_init,
     .finish = script_finish,
-    .help = "A command that the check script:NAME runs. Checks can run only the commands named here; nobody can send "
-            "one over the network.",
+    .help = "Defines the command run by the health check script:NAME. Health checks can run only commands defined in "
+            "the configuration; clients cannot supply their own.",
 };

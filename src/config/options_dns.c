@@ -84,100 +84,108 @@ static int dns_finish(const struct draft_section *s, struct config *c, struct er
 static const struct option dns_options[] = {
     {"dns", "listen", &option_listen, LIST_AT(dns.listen, dns.n_listen), .value = "127.0.0.1:53",
      .dev_value = "127.0.0.1:5300", .is_fixed = true,
-     .help = "Addresses to answer DNS on, UDP and TCP: address:port or [v6]:port. For other machines give an address "
-             "that they can reach, or 0.0.0.0:53 and [::]:53 for all."},
+     .help = "Addresses on which the server accepts DNS queries over UDP and TCP, as address:port or [v6]:port. Use "
+             "0.0.0.0:53 and [::]:53 to listen on all interfaces."},
     {"dns", "domain", &option_domains, LIST_AT(dns.domains, dns.n_domains), .value = "service.local",
-     .help = "The domains that are served, all of them from one registry. They may not be nested, and each has at most "
-             "120 bytes."},
+     .help = "Domains for which the server is authoritative. Every registered service appears in each of them. The "
+             "domains must not be nested, and each is limited to 120 bytes."},
     {"dns", "zone_file", &option_files, AT(dns.zone_files), .value = "", .sample = "/etc/rollcall/service.local.zone",
-     .help =
-         "Zone files with the static names of the domains: the first file belongs to the first domain and so on. An "
-         "empty place in the list is a domain without a file. Records of one name and type that do not fit a DNS "
-         "message of 64 KiB are refused. A CNAME that leads out of the domains is answered alone, and most programs do "
-         "not go on from there: register the host name as an instance instead. A reload reads the files again."},
+     .help = "Zone files with static records, one for each entry of the domain option and in the same order. Leave an "
+             "entry empty for a domain without a file. The files are read again on reload. An RRset that does not fit "
+             "in a 64 KiB message is rejected. Neither the server nor most stub resolvers follow a CNAME whose target "
+             "is outside the served domains, so register such a host name as a service instance instead."},
     {"dns", "ns_address", &option_addresses, .value = "", .sample = "192.0.2.53, 2001:db8::53",
-     .help = "Addresses of the name ns.DOMAIN, for domains whose zone file does not define it. Without it the listen "
-             "addresses are given; a wildcard is none."},
+     .help = "Addresses returned for ns.DOMAIN, the name server of each domain, unless the zone file defines that "
+             "name. If empty, the DNS listen addresses are used, excluding wildcard addresses."},
     {"dns", "ttl", &option_seconds, AT(dns.policy.ttl_s), .value = "5s", .min = SECOND, .max = DAY,
-     .help = "How long clients may keep an answer. An answer that a lease could end sooner is given a shorter time."},
+     .help = "TTL of the DNS records of services. The server lowers the TTL in a response if an instance's lease could "
+             "expire sooner."},
     {"dns", "ttl_min", &option_seconds, AT(dns.ttl_min_s), .value = "1s", .min = SECOND, .max = HOUR,
-     .help = "No answer is given a shorter time than this, not even one whose lease is about to end."},
+     .help = "Minimum TTL of the DNS records of services. It applies even if an instance's lease is about to expire."},
     {"dns", "negative_ttl", &option_seconds, AT(dns.negative_ttl_s), .value = "5s", .max = DAY,
-     .help = "How long clients may keep the answer that a name or its records do not exist; at most the TTL of the "
-             "zone's SOA record."},
+     .help = "Time for which clients may cache NXDOMAIN and NODATA responses. It is capped at the TTL of the zone's "
+             "SOA record."},
     {"dns", "max_answers", &option_count16, AT(dns.policy.max_answers), .value = "8", .min = 1, .max = 4096,
-     .help = "The addresses of one answer at most, while answer is few."},
+     .help = "Maximum number of addresses in a response when answer = subset."},
     {"dns", "answer", &option_choice, AT(dns.policy.answer), .value = "subset", .words = answer_words,
-     .help = "How many addresses a question gets: few (at most max_answers, each query another fair part), all, or "
-             "one. Questions for SRV records always get all that fits."},
+     .help = "How many of a service's addresses an A or AAAA response contains: subset (up to max_answers, varied "
+             "between queries to spread the load), all, or one. An SRV response always contains all records that fit."},
     {"dns", "order", &option_choice, AT(dns.policy.order), .value = "rotate", .words = order_words,
-     .help = "How load is spread: rotate (successive queries start at successive instances, by weight), random (by "
-             "weight), or fixed."},
+     .help = "Order of the instances in a response, for load balancing: rotate (weighted round robin), random "
+             "(weighted random), or fixed (the same order every time)."},
     {"dns", "on_empty", &option_choice, AT(dns.policy.on_empty), .value = "nodata", .words = on_empty_words,
-     .help = "The answer for a service none of whose instances can be served: nodata (the name exists, without "
-             "records), nxdomain (it does not exist), or all (every registered instance, whatever its state). Clusters "
-             "of failover are asked before."},
+     .help = "Response for a service that has no healthy instance: nodata (NOERROR without records), nxdomain, or all "
+             "(every registered instance, regardless of its state). Clusters listed in the failover option are tried "
+             "first."},
     {"dns", "failover", &option_clusters, AT(dns.failover), .value = "",
-     .help = "Other clusters that are asked, in this order, for a service that has nobody to serve here, in whatever "
-             "region; the first that has somebody answers: failover = dc2.service.local, dc3.service.local with a "
-             "section [forward dc2.service.local] and one for the other. In [dns] it holds for services that nobody "
-             "here has heard of, too. Clients keep such an answer for ttl at most. It is for DNS: PICK and the HTTP "
-             "interface know this cluster only."},
+     .help = "Domains of other clusters to query, in order, when a service has no healthy instance in any region of "
+             "this cluster, for example dc2.service.local, dc3.service.local. Each domain needs a [forward DOMAIN] "
+             "section. The client receives the first response that contains an instance, with its TTL capped at the "
+             "ttl option. When set in [dns], failover also covers services that are unknown to this cluster. It "
+             "applies only to DNS, not to the PICK command or the HTTP API. If empty, failover is disabled."},
     {"dns", "protect_threshold", &option_count16, AT(dns.policy.protect_threshold), .value = "0", .max = 100,
-     .help = "The guard against mass failure: when a failure takes the instances that pass below this many percent of "
-             "those that pass or failed, the failed ones are served, too, because it is likelier that the network is "
-             "at fault. Failed are those that passed before and whose checks then failed or whose lease ended; who was "
-             "deregistered, drains, or never passed is not served. With a guard an instance whose lease ends stays as "
-             "lost for protect_time. 0: no guard."},
-    {"dns", "protect_time", &option_duration, AT(dns.policy.protect_time_ms), .value = "10m", .min = SECOND, .max = DAY,
-     .help = "How long a guard lasts at most, and how long a lost instance stays after the end of its lease. A guard "
-             "that ended has its full time again when the service was above protect_threshold for as long."},
-    {"dns", "ra", &option_switch, AT(dns.ra_always), .value = "auto", .words = ra_words,
      .help =
-         "The flag RA, \"recursion available\": auto sets it for clients whose questions are forwarded, always sets it "
-         "for everybody, for stub resolvers that refuse answers without it."},
+         "Percentage of healthy instances below which a service enters protection mode. In this mode, DNS responses "
+         "also include the failed instances, because a mass failure is more likely to be a network problem. An "
+         "instance counts as failed if it was healthy and then failed its checks or its lease expired. Deregistered, "
+         "draining and never healthy instances are neither counted nor served. If this option is set, an instance "
+         "whose lease expires is retained in the state lost for protect_time. 0 disables protection mode."},
+    {"dns", "protect_time", &option_duration, AT(dns.policy.protect_time_ms), .value = "10m", .min = SECOND, .max = DAY,
+     .help = "Maximum time for which a service stays in protection mode (see protect_threshold), and the time for "
+             "which an instance with an expired lease is retained in the state lost. The time limit is reset once the "
+             "service has been above protect_threshold for this long."},
+    {"dns", "ra", &option_switch, AT(dns.ra_always), .value = "auto", .words = ra_words,
+     .help = "When to set the RA (recursion available) flag in responses. With auto, it is set for clients that may "
+             "use forwarding. With always, it is set for all clients, which helps stub resolvers that reject responses "
+             "without it."},
     {"dns", "allow", &option_networks, LIST_AT(dns.allow, dns.n_allow), .value = "",
      .sample = "127.0.0.0/8, 10.0.0.0/8",
-     .help = "Networks whose questions are answered; others are refused. Empty: everybody."},
+     .help = "Client networks that may send DNS queries. Other clients receive REFUSED. If empty, all clients are "
+             "allowed."},
     {"dns", "chaos", &option_yesno, AT(dns.chaos), .value = "yes",
-     .help = "Whether the questions version.bind, hostname.bind and id.server of class CHAOS are answered."},
+     .help = "Whether the server answers the CHAOS class queries version.bind, hostname.bind and id.server."},
     {"dns", "tcp_idle", &option_duration, AT(dns.tcp_idle_ms), .value = "10s", .min = 100 * MS, .max = HOUR,
-     .help = "How long a TCP connection may be silent before it is closed."},
+     .help = "Idle timeout of DNS connections over TCP."},
     {"dns", "tcp_clients", &option_count, AT(dns.tcp_clients), .value = "2000", .min = 1, .max = 1000000,
-     .help = "TCP connections of one worker at most; the longest idle one is closed for a new one."},
+     .help = "Maximum number of DNS connections over TCP per worker thread. At the limit, a new connection replaces "
+             "the one that has been idle longest."},
     {"dns", "tcp_clients_per_address", &option_count, AT(dns.tcp_clients_per_address), .value = "200", .min = 1,
-     .max = 1000000, .help = "Of those, the connections from one address, or one /64 of IPv6, at most."},
+     .max = 1000000,
+     .help = "Maximum number of DNS connections over TCP per worker thread from one IPv4 address or IPv6 /64 network."},
     {"dns", "rate_limit", &option_count, AT(dns.rate_limit), .value = "1000", .max = 1000000,
-     .help = "Answers a second that each worker gives over UDP to one network (/24, or /56 of IPv6), because the "
-             "address of a query may be forged, and answers then hit somebody else. Beyond them a query gets a short "
-             "answer that sends the client to TCP. Clients with a DNS cookie are not limited. 0: nobody is."},
+     .help =
+         "Response rate limit against reflection attacks: the maximum number of UDP responses per second that each "
+         "worker thread sends to one network (IPv4 /24 or IPv6 /56). Above the limit, clients receive a short response "
+         "that makes them retry over TCP. Clients with a valid DNS cookie are exempt. 0 disables rate limiting."},
     {"dns", "rate_limit_except", &option_clients, AT(dns.rate_limit_except),
      .value = "local, 10.0.0.0/8, 100.64.0.0/10, 172.16.0.0/12, 192.168.0.0/16, fc00::/7",
-     .help = "Networks that rate_limit is not for, beside those whose questions are forwarded. local: as in [forward] "
-             "allow."},
+     .help = "Client networks that are exempt from rate_limit. Clients that may use forwarding are always exempt. The "
+             "keyword local means this host and its directly connected networks."},
     {"dns", "cookie_secret_file", &option_path, AT(dns.cookie_secret_file), .value = "", .max = PATH_BYTES,
      .sample = "/etc/rollcall/cookie-secret",
-     .help = "A file with the secret of DNS cookies, for servers that share an address: 32 hexadecimal digits, as "
-             "openssl rand -hex 16 writes them. A second line is accepted, too. To change the secret add the new one "
-             "as the second line everywhere, then swap the lines, and an hour later take the old one out. Without a "
-             "file each server has a secret of its own, and another one each day."},
+     .help = "File with the DNS cookie secret, for servers that share an address. The first line contains 32 "
+             "hexadecimal digits, as generated by openssl rand -hex 16. Cookies made with an optional second secret on "
+             "the next line are also accepted. To rotate the secret, add the new one as the second line on all "
+             "servers, then swap the lines, and remove the old one an hour later. If no file is set, each server "
+             "generates its own secret and rotates it daily."},
     {"dns", "region", &option_region, AT(dns.region), .value = "", .max = REGION_NAME_MAX, .sample = "eu-west",
-     .help = "The region of this server, a [region NAME]. Clients in no subnet of a region are there, and so is what "
-             "registers here, from no such subnet and without a region. Without it such clients are answered with the "
-             "instances of all regions."},
+     .help = "Region of this server, which must match a [region NAME] section. It is the default region for clients "
+             "outside all configured subnets, and for instances outside them that register with this server without a "
+             "region. If empty, such clients receive instances from all regions."},
     {"dns", "region_threshold", &option_count16, AT(dns.region_threshold), .value = "70", .min = 1, .max = 100,
-     .help = "While at least this many percent of a region's instances, by weight, are well, all its clients are "
-             "answered with them. Below it a growing part of the clients is answered with those of other regions, so "
-             "that nobody is overloaded."},
+     .help = "Percentage of a service's instances in a region, by weight, that must be healthy for the region to serve "
+             "all of its own clients. Below this threshold, a growing share of the clients receives instances from "
+             "other regions (spillover), so that the remaining instances are not overloaded."},
     {"dns", "client_subnet_from", &option_clients, AT(dns.client_subnet_from), .value = "", .sample = "10.0.0.53",
-     .help = "Resolvers that are believed when they say for whose subnet they ask (EDNS Client Subnet), which then "
-             "decides the region in place of their own address. local: as in [forward] allow."},
+     .help = "Resolvers whose EDNS Client Subnet option is trusted. For their queries, that subnet determines the "
+             "client's region instead of the source address. The keyword local means this host and its directly "
+             "connected networks. If empty, no resolver is trusted."},
 };
 
 const struct config_section dns_section = {
     "dns", OPTIONS(dns_options), .finish = dns_finish,
-    .help = "What is answered, and how. The values of ttl, max_answers, answer, order, on_empty, protect_threshold and "
-            "protect_time hold for every service that has no section of its own."};
+    .help = "Settings of the authoritative DNS server. The options ttl, max_answers, answer, order, on_empty, "
+            "failover, protect_threshold and protect_time are defaults that a [service NAME] section can override."};
 
 static int service_init(const struct draft_section *s, struct config *c, struct err *e)
 {
@@ -208,38 +216,43 @@ static int service_finish(const struct draft_section *s, struct config *c, struc
 
 static const struct option service_options[] = {
     {"service", "ttl", &option_seconds, SERVICE_AT(policy.ttl_s), .sample = "10s", .min = SECOND, .max = DAY,
-     .help = "As in [dns]."},
+     .help = "TTL of this service's DNS records. Overrides [dns] ttl."},
     {"service", "max_answers", &option_count16, SERVICE_AT(policy.max_answers), .sample = "3", .min = 1, .max = 4096,
-     .help = "As in [dns]."},
+     .help = "Maximum number of addresses in a response for this service when answer = subset. Overrides [dns] "
+             "max_answers."},
     {"service", "answer", &option_choice, SERVICE_AT(policy.answer), .sample = "subset", .words = answer_words,
-     .help = "As in [dns]."},
+     .help = "How many of this service's addresses a response contains: subset (up to max_answers), all, or one. "
+             "Overrides [dns] answer."},
     {"service", "order", &option_choice, SERVICE_AT(policy.order), .sample = "random", .words = order_words,
-     .help = "As in [dns]."},
+     .help = "Order of this service's instances in a response, for load balancing. Overrides [dns] order."},
     {"service", "on_empty", &option_choice, SERVICE_AT(policy.on_empty), .sample = "all", .words = on_empty_words,
-     .help = "As in [dns]."},
+     .help = "Response when this service has no healthy instance. Overrides [dns] on_empty."},
     {"service", "failover", &option_clusters, SERVICE_AT(failover),
-     .help = "As in [dns]. Empty: nobody else is asked."},
+     .help = "Domains of other clusters to query when this service has no healthy instance. An empty value disables "
+             "failover for this service. Overrides [dns] failover."},
     {"service", "protect_threshold", &option_count16, SERVICE_AT(policy.protect_threshold), .sample = "50", .max = 100,
-     .help = "As in [dns]."},
+     .help = "Percentage of healthy instances below which this service's failed instances are also served (protection "
+             "mode). 0 disables protection mode. Overrides [dns] protect_threshold."},
     {"service", "protect_time", &option_duration, SERVICE_AT(policy.protect_time_ms), .sample = "10m", .min = SECOND,
-     .max = DAY, .help = "As in [dns]."},
+     .max = DAY,
+     .help = "Maximum time for which this service's failed instances are served in protection mode. Overrides [dns] "
+             "protect_time."},
     {"service", "check", &option_check, SERVICE_AT(check), .sample = "http://:8080/healthz interval=10s",
-     .help =
-         "The check of each instance that brings none of its own, as in the command REGISTER of rollcall-protocol(7)."},
+     .help = "Default health check for instances of this service that are registered without one. For the syntax, see "
+             "the REGISTER command in rollcall-protocol(7)."},
 };
 
-const struct config_section service_section = {
-    "service",
-    OPTIONS(service_options),
-    .size = sizeof(struct config_service),
-    .sample_name = "web",
-    .check_name = service_name_check,
-    .folds_name = true,
-    .init = service_init,
-    .finish = service_finish,
-    .help =
-        "One service: a section for each. The service exists even while it has no instance. What the section does not "
-        "give comes from [dns]."};
+const struct config_section service_section = {"service",
+                                               OPTIONS(service_options),
+                                               .size = sizeof(struct config_service),
+                                               .sample_name = "web",
+                                               .check_name = service_name_check,
+                                               .folds_name = true,
+                                               .init = service_init,
+                                               .finish = service_finish,
+                                               .help =
+                                                   "Settings for one service, which override the defaults in [dns]. A "
+                                                   "service that has a section exists even when it has no instances."};
 
 static int region_init(const struct draft_section *s, struct config *c, struct err *e)
 {
@@ -268,12 +281,12 @@ static int region_finish(const struct draft_section *s, struct config *c, struct
 static const struct option region_options[] = {
     {"region", "subnets", &option_networks, REGION_AT(subnets, n_subnets), .value = "", .len_max = CONFIG_SUBNETS_MAX,
      .sample = "10.1.0.0/16, 2001:db8:1::/48",
-     .help = "Networks of its clients and instances. An address belongs to the region whose network is the smallest "
-             "around it. At most 256 networks: where a cloud has more, give the one around them, and the exceptions to "
-             "other regions."},
+     .help = "Networks of the clients and instances in this region. If the networks of several regions contain an "
+             "address, the longest prefix wins. The limit is 256 networks. If you have more, list a covering prefix "
+             "and assign the exceptions to their own regions."},
     {"region", "fallback", &option_regions, REGION_AT(near, n_near), .value = "",
-     .help = "The regions that take over first when too few instances are well here, the nearest first, as near = "
-             "eu-central, us-east."},
+     .help = "Regions that serve this region's clients when too few local instances are healthy, in order of "
+             "preference, for example eu-central, us-east. They are used before any other region."},
 };
 
 const struct config_section region_section = {
@@ -285,10 +298,8 @@ const struct config_section region_section = {
     .folds_name = true,
     .init = region_init,
     .finish = region_finish,
-    .help =
-        "A place with clients and instances: a data centre, a zone of a cloud. Clients are answered with the instances "
-        "of "
-        "their own region, and with those of others as far as too few are well at home. An instance is in the region "
-        "that "
-        "it was registered with, else in that of its address, else in that of the server where it registered ([dns] "
-        "region), else at home everywhere. All nodes need the same sections."};
+    .help = "Defines a region, such as a data center or cloud availability zone. Clients receive instances from their "
+            "own region, and from other regions when too few local instances are healthy. An instance belongs to the "
+            "first of these that applies: the region in its registration, the region whose subnets contain its "
+            "address, or the region of the server with which it registered ([dns] region). An instance without a "
+            "region is served in all regions. All nodes of a cluster need the same region sections."};

@@ -16,8 +16,8 @@ static int drop_privileges(const struct server *s, struct err *e)
     const char *user = s->inputs->config->server.user;
     if (user == NULL && geteuid() == 0 && !s->source.is_dev) {
         log_event(LOG_LEVEL_WARN, "runs_as_root", "reason",
-                  "there is no user rollcall, or a script has a user of its own", "remedy",
-                  "set [server] user, to root if that is meant", NULL);
+                  "the user rollcall does not exist, or a [script] section sets its own user", "remedy",
+                  "set [server] user to an unprivileged user, or to root to suppress this warning", NULL);
     }
     return user != NULL ? privileges_drop(user, e) : 0;
 }

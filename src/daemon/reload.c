@@ -55,7 +55,9 @@ static void warn_of_ns(const struct names *n)
                                  zone_find(d->zone, &ns, DNS_A) != NULL || zone_find(d->zone, &ns, DNS_AAAA) != NULL)))
             continue;
         log_event(LOG_LEVEL_WARN, "ns_without_address", "name", dns_name_text(ns.wire, text), "reason",
-                  "only wildcards are listened on; set [dns] ns_address if other servers delegate to this one", NULL);
+                  "the name server has no address record because [dns] listen has only wildcard addresses; set [dns] "
+                  "ns_address if other servers delegate to this one",
+                  NULL);
     }
 }
 
@@ -219,7 +221,8 @@ void server_reload(struct server *s)
         log_event(LOG_LEVEL_INFO, "reloaded", "file", s->source.path, NULL);
     } else {
         s->failed_reloads++;
-        log_event(LOG_LEVEL_ERROR, "reload_failed", "reason", e.text, "impact", "everything is as before", NULL);
+        log_event(LOG_LEVEL_ERROR, "reload_failed", "reason", e.text, "impact",
+                  "the previous configuration remains in effect", NULL);
     }
     supervisor_tell("READY=1");
 }

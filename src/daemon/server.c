@@ -124,8 +124,10 @@ static void size_up(struct server *s)
     s->env.max_probe_connections =
         have >= wanted + KEPT_PROBES_MAX || have / 2 > KEPT_PROBES_MAX ? KEPT_PROBES_MAX : have / 2;
     if (have < wanted) {
-        log_event(LOG_LEVEL_WARN, "file_limit_low", "limit", LOG_NUM(have), "required", LOG_NUM(wanted), "reason",
-                  "connections beyond them are turned away early; raise LimitNOFILE or ulimit -n", NULL);
+        log_event(
+            LOG_LEVEL_WARN, "file_limit_low", "limit", LOG_NUM(have), "required", LOG_NUM(wanted), "reason",
+            "the open file limit is too low for the configured number of connections; raise LimitNOFILE or ulimit -n",
+            NULL);
     }
 }
 

@@ -235,7 +235,7 @@ void server_store_mend(struct server *s)
 {
     if (save_all(s, s->env.store) != 0) {
         log_event(LOG_LEVEL_ERROR, "store_incomplete", "reason",
-                  "what a successor that failed has changed in it could not be written again", NULL);
+                  "cannot undo the changes that the new process made to the store during the failed upgrade", NULL);
     }
 }
 

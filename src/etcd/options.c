@@ -91,69 +91,77 @@ static const struct option_type option_hosts = {"hosts", hosts_set, option_texts
 static const struct option options[] = {
     {"etcd", "endpoints", &option_hosts, LIST_AT(endpoints), .value = "127.0.0.1:2379", .min = ETCD_PORT,
      .is_fixed = true,
-     .help = "The members of etcd: host:port, or a host alone for port 2379. Name them all: when one does not answer "
-             "another one is asked."},
+     .help = "Addresses of the etcd members, as host or host:port (default port 2379). List all members so that the "
+             "server can fail over when one does not respond."},
     {"etcd", "prefix", &option_text, AT(prefix), .value = "/rollcall/", .max = 200, .is_fixed = true,
-     .help = "What all keys of this cluster begin with. Clusters with other prefixes may share the same etcd."},
+     .help = "Prefix of all etcd keys of this cluster. Clusters with different prefixes can share one etcd."},
     {"etcd", "node", &option_text, AT(node), .value = "", .max = 200, .sample = "node-1", .is_fixed = true,
-     .help = "The name of this node, unique in the cluster. Without it the host's name. A process that starts under "
-             "the name of another one takes its place, and the other one ends."},
+     .help = "Name of this node, which must be unique in the cluster. If empty, the host name is used. If a second "
+             "process starts with the same name, it takes over and the first one exits."},
     {"etcd", "address", &option_text, AT(address), .value = "", .max = 63, .sample = "10.0.0.5:5380", .is_fixed = true,
-     .help = "Where other nodes reach the protocol of this one, address:port. Without it the first address of "
-             "[registry] listen that other machines can reach. It must be given where that listens on all addresses, "
-             "or on loopback only."},
+     .help = "Address at which other nodes connect to this node's rollcall protocol listener, as address:port. If "
+             "empty, the first non-loopback address in [registry] listen is used. Required if the node listens only on "
+             "wildcard or loopback addresses."},
     {"etcd", "session", &option_seconds, AT(session_s), .value = "6s", .min = 2 * SECOND, .max = HOUR, .is_fixed = true,
-     .help = "How long a node may be silent before others take its instances over. They are answered meanwhile."},
+     .help =
+         "Timeout of this node's etcd session. If the node does not contact etcd for this long, other nodes take over "
+         "the leases and health checks of its instances. The instances remain in DNS responses in the meantime."},
     {"etcd", "max_staleness", &option_duration, AT(freshness_ms), .value = "2s", .min = 300 * MS, .max = HOUR,
      .is_fixed = true,
-     .help = "A node that has not heard for so long what etcd holds acknowledges nothing and ends no lease; its "
-             "clients go to another one. At most half of session."},
+     .help = "Maximum time since this node last confirmed that its copy of the registry matches etcd. Beyond it, the "
+             "node rejects writes and lease renewals and suspends lease expiry, and clients should retry on another "
+             "node. DNS queries are still answered. Must not exceed half of the session option."},
     {"etcd", "stale_after", &option_duration, AT(stale_ms), .value = "10s", .max = DAY, .is_fixed = true,
-     .help = "After so long the answers carry the Extended DNS Error \"stale answer\"; they are given all the same. "
-             "0: never."},
+     .help = "Time without synchronization with etcd after which this node adds the Extended DNS Error \"Stale "
+             "Answer\" to its responses. Queries are still answered. 0 disables the marking."},
     {"etcd", "compact", &option_duration, AT(compact_ms), .value = "1h", .max = 30 * DAY, .is_fixed = true,
-     .help = "etcd keeps all that ever was until somebody compacts it. One of the nodes does so, and leaves this much. "
-             "It concerns the whole etcd, other prefixes included. 0: none does; then let etcd do it by "
-             "--auto-compaction-retention."},
+     .help = "Length of history to retain when the cluster's leader compacts etcd. Compaction affects all keys in "
+             "etcd, including those outside this cluster's prefix. 0 disables it; in that case, run etcd with "
+             "--auto-compaction-retention so that its database does not grow indefinitely."},
     {"etcd", "quota", &option_size64, AT(quota), .value = "2g", .min = MIB, .max = 1024 * GIB, .is_fixed = true,
-     .help = "What etcd's members have as --quota-backend-bytes, for the warning that most of it is used."},
+     .help = "Storage quota of etcd, in bytes. Set it to etcd's --quota-backend-bytes. It is used only to warn when "
+             "the database is nearly full."},
     {"etcd", "tls", &option_yesno, AT(has_tls), .value = "no", .is_fixed = true,
-     .help = "Whether etcd is spoken to by TLS. Its certificates must name the hosts of endpoints."},
+     .help = "Whether to connect to etcd over TLS. The certificates of the etcd members must match the hosts in "
+             "endpoints."},
     {"etcd", "ca_file", &option_path, AT(ca_file), .value = "", .max = PATH_BYTES,
      .sample = "/etc/rollcall/etcd-ca.pem", .is_fixed = true,
-     .help = "PEM file of those who may sign the certificates of etcd, in place of those that the system trusts."},
+     .help =
+         "PEM file with the CA certificates used to verify etcd. If no file is set, the system trust store is used."},
     {"etcd", "cert_file", &option_path, AT(cert_file), .value = "", .max = PATH_BYTES,
      .sample = "/etc/rollcall/etcd-client.pem", .is_fixed = true,
-     .help = "PEM file with the certificate that this node shows to etcd, where that wants one (--client-cert-auth)."},
+     .help = "PEM file with the client certificate presented to etcd. Required if etcd runs with --client-cert-auth."},
     {"etcd", "key_file", &option_path, AT(key_file), .value = "", .max = PATH_BYTES,
-     .sample = "/etc/rollcall/etcd-client.key", .is_fixed = true, .help = "PEM file with the key of cert_file."},
+     .sample = "/etc/rollcall/etcd-client.key", .is_fixed = true,
+     .help = "PEM file with the private key for the etcd client certificate in cert_file."},
     {"etcd", "user", &option_text, AT(user), .value = "", .max = 200, .sample = "rollcall", .is_fixed = true,
-     .help = "The user of etcd, where that has authentication switched on. It must be able to read and write below "
-             "prefix."},
+     .help = "User name for etcd, if etcd has authentication enabled. The user needs read and write access to the keys "
+             "under the configured prefix."},
     {"etcd", "password_file", &option_text, AT(password_file), .value = "", .max = PATH_BYTES,
      .sample = "/etc/rollcall/etcd-password", .is_fixed = true,
-     .help = "A file whose first line is the password of user."},
+     .help = "File whose first line is the password of the etcd user."},
     {"etcd", "import", &option_imports, LIST_AT(import), .value = "",
      .sample = "skydns:/skydns, endpoints:/services, plain:/svc, plain:=user_service|video_service", .is_fixed = true,
-     .help = "Instances that others write to etcd, with any store: the form of their values, and where the keys begin. "
-             "skydns:/skydns is for SkyDNS, CoreDNS and ExternalDNS, endpoints:/services for etcd's own package for "
-             "Go. plain:/svc is for keys like /svc/web or /svc/web/a with values like 10.0.0.5:8080; where programs "
-             "write such values to keys without a prefix, plain:=web|user_service names the keys. An instance is there "
-             "as long as its key, so the key's lease is its lease. Of SkyDNS, NAME and LABEL.NAME are answered below "
-             "each [dns] domain; where names have more labels, a domain for each branch is needed."},
+     .help = "Key ranges in etcd from which to import instances registered by other software, each as FORMAT:PREFIX. "
+             "The skydns format is used by SkyDNS, CoreDNS and ExternalDNS, and the endpoints format by etcd's Go "
+             "client. The plain format has keys such as /svc/web or /svc/web/a with values such as 10.0.0.5:8080. For "
+             "plain keys without a common prefix, list the keys, as in plain:=web|user_service. An imported instance "
+             "exists as long as its key does. SkyDNS names are served only if they are one or two labels below a "
+             "domain in [dns]; for deeper names, configure a domain for each branch. Works with any store type."},
     {"etcd", "export", &option_imports, LIST_AT(export), .value = "",
      .sample = "skydns:/skydns, endpoints:/services, plain:/svc", .is_fixed = true,
-     .help = "Where our instances are written to, with any store, for programs that look into etcd: forms and keys are "
-             "those of import. An instance is there while it is answered by DNS. The last part of each key is "
-             "rollcall- and the instance's id; no import reads such keys, and what was imported is not written. The "
-             "keys outlive the server by a minute. In a cluster the leader writes them; servers that are alone need "
-             "keys of their own each if they have the same instances."},
+     .help = "Key ranges in etcd to which instances are exported for programs that read etcd directly, each as "
+             "FORMAT:PREFIX with the same formats as the import option. An instance is exported while it is served in "
+             "DNS, under a key that ends in rollcall-ID, where ID is the instance ID. Exported keys are never "
+             "imported, and imported instances are never exported. The keys expire one minute after the server stops. "
+             "In a cluster, the leader writes them. Standalone servers that have the same instances need different "
+             "prefixes. Works with any store type."},
 };
 
-const struct config_section etcd_section = {"etcd", OPTIONS(options), .size = sizeof(struct config_etcd),
-                                            .help = "The cluster: several nodes that share one registry, which etcd "
-                                                    "keeps, with type = etcd in [store]. `import` and "
-                                                    "`export` hold with any store."};
+const struct config_section etcd_section = {
+    "etcd", OPTIONS(options), .size = sizeof(struct config_etcd),
+    .help = "Connection to etcd and cluster settings. With type = etcd in [store], several rollcall servers (nodes) "
+            "share one registry that is stored in etcd. The import and export options work with any store type."};
 
 static int verify_names(const struct draft_section *s, const struct config_etcd *o, struct err *e)
 {

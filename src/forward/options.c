@@ -180,37 +180,39 @@ static int finish(const struct draft_section *s, struct config *c, struct err *e
 static const struct option options[] = {
     {"forward", "upstreams", &option_upstreams, AT(upstreams), .value = "/etc/resolv.conf", .dev_value = "no",
      .sample = "192.0.2.53, [2001:db8::53]:5353",
-     .help = "Servers that answer what is asked outside the domains: addresses or host names, with a port if it is not "
-             "53, or files like resolv.conf(5) whose name servers are taken, this server itself left out. Such a file "
-             "is watched. One that names systemd-resolved stands for the servers that this one asks. Which server is "
-             "asked first depends on how they answer, and what it says holds, also that there is no such name: all "
-             "must know the same names. Those that only some know need a section [forward DOMAIN]. If names outside "
-             "have a CNAME that leads into the domains served here, the upstreams must forward these domains to this "
-             "server, for it is they who follow it. no: nothing is forwarded, and such questions are refused. The host "
-             "names of instances are asked of the same servers, but for those that have a name themselves or a "
-             "link-local address; where there are no others, of those in /etc/resolv.conf."},
+     .help = "Upstream resolvers for names outside the served domains. Each entry is an address or host name with an "
+             "optional port (default 53), or the path of a file in resolv.conf(5) format. Such a file is watched for "
+             "changes. This server's own addresses in it are skipped, and systemd-resolved is replaced by the servers "
+             "that it uses. The value no disables forwarding, and such queries then receive REFUSED. The server "
+             "prefers the most responsive upstream and treats its NXDOMAIN as final, so use a [forward DOMAIN] section "
+             "for names that only some upstreams can resolve. If an external CNAME points into the served domains, the "
+             "upstreams must forward those domains to this server. Upstreams given by address, except link-local ones, "
+             "also resolve the host names of instances. If there are none, /etc/resolv.conf is used for that."},
     {"forward", "remote_domain", &option_domain, AT(as), .value = "",
-     .help =
-         "Only in a section [forward DOMAIN]: what its upstreams call the domain. With as = service.local in [forward "
-         "dc2.service.local] the question web.dc2.service.local is asked there as web.service.local, and the names in "
-         "the answer come back as names in dc2.service.local. Signatures of DNSSEC do not survive that."},
+     .help = "Domain that replaces DOMAIN in the queries forwarded by a [forward DOMAIN] section. For example, with "
+             "remote_domain = service.local in [forward dc2.service.local], a query for web.dc2.service.local is sent "
+             "upstream as web.service.local, and the names in the response are translated back. Rewriting invalidates "
+             "DNSSEC signatures. If empty, names are not rewritten. Not allowed in the unnamed [forward] section."},
     {"forward", "allow", &option_clients, AT(allow), .value = "local", .sample = "local, 10.0.0.0/8",
-     .help = "Networks whose questions are forwarded; others are refused, because a server that forwards for everybody "
-             "is used for attacks. local: this host, and the networks that it is directly connected to."},
+     .help =
+         "Client networks that may use forwarding. Other clients receive REFUSED for external names, because an open "
+         "resolver can be abused for attacks. The keyword local means this host and its directly connected networks."},
     {"forward", "timeout", &option_duration, AT(timeout_ms), .value = "4s", .min = 100 * MS, .max = 60 * SECOND,
-     .help =
-         "The time that a question may take, however many servers are asked. Then the client is told that it failed."},
+     .help = "Total time allowed for a forwarded query, including all retries. After this time the client receives "
+             "SERVFAIL."},
     {"forward", "tries", &option_count, AT(tries), .value = "4", .min = 1, .max = 8,
-     .help = "How often a question is sent within that time: to one server after the other, then around again."},
+     .help = "Maximum number of attempts for a forwarded query within the timeout. Each retry goes to the next "
+             "upstream, returning to the first after the last."},
     {"forward", "random_case", &option_yesno, AT(has_random_case), .value = "no",
-     .help = "Whether names are sent in mixed case, which makes answers harder to forge. Some servers do not give the "
-             "name back as it was asked; their answers are then dropped."},
+     .help = "Whether to randomize the letter case of forwarded query names (DNS 0x20), which makes spoofing harder. "
+             "Responses from upstreams that do not preserve the case are then dropped."},
     {"forward", "cache", &option_size, AT(cache), .value = "8m", .max = 1024 * MIB,
-     .help =
-         "Memory of each worker for answers of upstreams, which are kept as long as they say. What nobody has asked "
-         "for longest goes first; what is popular is asked for again before its time is over. 0: none are kept."},
+     .help = "Size of each worker thread's cache of upstream responses, in bytes. Entries expire with their TTL, the "
+             "least recently used are evicted first, and popular entries are prefetched before they expire. 0 disables "
+             "the cache."},
     {"forward", "serve_stale", &option_duration, AT(serve_stale_ms), .value = "0", .max = 7 * DAY, .sample = "1d",
-     .help = "How long after its time an answer is still given when no upstream answers, marked as stale. 0: never."},
+     .help = "Time after its expiry for which a cached response may still be served, marked as stale, if no upstream "
+             "responds. 0 disables stale responses."},
 };
 
 const struct config_section forward_section = {
@@ -220,11 +222,9 @@ const struct config_section forward_section = {
     .check_name = check_name,
     .init = init,
     .finish = finish,
-    .help = "Questions outside the domains: other servers answer them. A section [forward corp.example] with upstreams "
-            "of its "
-            "own sends the names of that domain there. One inside a domain of [dns], as [forward dc2.service.local], "
-            "has the "
-            "names of another cluster: whoever may ask this server may ask for them, and they are asked for without "
-            "the flag "
-            "RD. Names that mean nothing outside of this host or network are answered here unless a section has them: "
-            "localhost, invalid, onion, local, and the reverse zones of private addresses."};
+    .help = "Forwarding of queries for names outside the served domains to upstream resolvers. A named section, such "
+            "as [forward corp.example], sets the upstreams for one domain. A section for a subdomain of a served "
+            "domain, such as [forward dc2.service.local], points to another rollcall cluster. All clients allowed by "
+            "[dns] may query that subdomain, and its queries are forwarded without the RD flag. The special-use "
+            "domains localhost, invalid, onion and local, and the reverse zones of private addresses, are answered "
+            "locally unless a named section covers them."};

@@ -22,23 +22,25 @@ static int finish(const struct draft_section *s, struct config *c, struct err *e
 
 static const struct option options[] = {
     {"health", "max_probes", &option_count, AT(max_probes), .value = "2048", .min = 1, .max = 10000,
-     .help = "Checks that run at the same time at most; the others wait for their turn."},
+     .help = "Maximum number of health check probes that run concurrently. Further probes are queued."},
     {"health", "flap_changes", &option_count, AT(flap_changes), .value = "0", .max = 100,
-     .help = "How often the checks may take an instance in and out of the answers within flap_window; with one change "
-             "more it is held, out of the answers, for a while. 0: nobody is held."},
+     .help = "Number of changes between healthy and unhealthy that an instance may make within flap_window. After one "
+             "more change, the instance is considered flapping: it enters the state held and is excluded from DNS "
+             "responses for flap_hold. 0 disables flap suppression."},
     {"health", "flap_window", &option_duration, AT(flap_window_ms), .value = "5m", .min = 10 * SECOND, .max = DAY,
-     .help = "The time in which flap_changes changes are forgotten, one after the other; also the time without a hold "
-             "after which the next hold is half as long."},
-    {"health", "flap_hold", &option_duration, AT(flap_hold_ms), .value = "30s", .min = SECOND, .max = DAY,
      .help =
-         "How long the first hold lasts; each further one lasts twice as long. Then the state is what the checks say."},
+         "Period over which an instance's health changes are counted for flap suppression. The count decays gradually, "
+         "by flap_changes per period. A period without suppression also halves the duration of the next suppression."},
+    {"health", "flap_hold", &option_duration, AT(flap_hold_ms), .value = "30s", .min = SECOND, .max = DAY,
+     .help = "Time for which a flapping instance is first excluded from DNS responses. It doubles with each further "
+             "suppression, up to flap_hold_max. Afterwards, the health checks determine the instance's state again."},
     {"health", "flap_hold_max", &option_duration, AT(flap_hold_max_ms), .value = "10m", .min = SECOND, .max = DAY,
-     .help = "How long a hold lasts at most."},
+     .help = "Maximum time for which a flapping instance is excluded from DNS responses."},
     {"health", "ca_file", &option_path, AT(ca_file), .value = "", .max = PATH_BYTES, .is_fixed = true,
      .sample = "/etc/rollcall/ca.pem",
-     .help = "PEM file of those who may sign the certificates that https and grpcs checks meet, in place of those that "
-             "the system trusts."},
+     .help = "PEM file with the CA certificates used to verify the targets of https and grpcs health checks. If no "
+             "file is set, the system trust store is used."},
 };
 
 const struct config_section health_section = {"health", OPTIONS(options), .size = sizeof(struct config_health),
-                                              .finish = finish, .help = "Health checks."};
+                                              .finish = finish, .help = "Settings that apply to all health checks."};

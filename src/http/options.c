@@ -29,43 +29,46 @@ static int finish(const struct draft_section *s, struct config *c, struct err *e
 
 static const struct option options[] = {
     {"http", "listen", &option_listen, LIST_AT(listen), .value = "127.0.0.1:8500", .is_fixed = true,
-     .help = "Addresses of the HTTP interface: address:port, [v6]:port or unix:/path. Empty: there is none. An address "
-             "that other machines can reach needs tokens or insecure."},
+     .help = "Addresses on which the server accepts plain HTTP, as address:port, [v6]:port or unix:/path. An empty "
+             "value disables plain HTTP. A non-loopback address requires the tokens option or insecure = yes."},
     {"http", "tls_listen", &option_listen, LIST_AT(tls_listen), .value = "", .sample = "0.0.0.0:8501", .is_fixed = true,
-     .help = "Addresses where the same is spoken through TLS. They need tls_cert and tls_key."},
+     .help =
+         "Addresses on which the server accepts HTTPS. Requires tls_cert and tls_key. If empty, HTTPS is disabled."},
     {"http", "tls_cert", &option_path, AT(tls_cert), .value = "", .max = PATH_BYTES, .is_fixed = true,
      .sample = "/etc/rollcall/http.pem",
-     .help = "PEM file of the server's certificate and those between it and its root."},
+     .help = "PEM file with the HTTPS server certificate and its intermediate certificates."},
     {"http", "tls_key", &option_path, AT(tls_key), .value = "", .max = PATH_BYTES, .is_fixed = true,
-     .sample = "/etc/rollcall/http.key", .help = "PEM file of its private key. It is read before root is given up."},
+     .sample = "/etc/rollcall/http.key",
+     .help = "PEM file with the private key for tls_cert. The server reads it before dropping root privileges."},
     {"http", "tls_client_ca", &option_path, AT(tls_client_ca), .value = "", .max = PATH_BYTES, .is_fixed = true,
      .sample = "/etc/rollcall/clients.pem",
-     .help = "PEM file of those who sign the certificates of clients. With it a client without such a certificate is "
-             "refused on tls_listen."},
+     .help = "PEM file with the CA certificates used to verify HTTPS clients. If set, clients on tls_listen must "
+             "present a certificate signed by one of these CAs."},
     {"http", "tokens", &option_path, AT(tokens), .value = "", .max = PATH_BYTES, .sample = "/etc/rollcall/tokens",
-     .help = "File of the tokens that clients send, and of what each may do, as rollcall-http(7) has it. A reload "
-             "reads it again. Without it everybody may do everything."},
+     .help = "File that lists the HTTP access tokens and their permissions, described in rollcall-http(7). It is read "
+             "again on reload. If no file is set, all clients have full access."},
     {"http", "insecure", &option_yesno, AT(insecure), .value = "no",
-     .help = "Allows addresses beyond the loopback without tokens: everybody who reaches them can register and "
-             "deregister everything."},
+     .help = "Whether the HTTP server may listen on non-loopback addresses without access tokens. Any client that can "
+             "connect can then register and deregister any instance."},
     {"http", "allowed_hosts", &option_domains, LIST_AT(names), .value = "", .sample = "rollcall.example.com",
-     .help = "Names by which this server is asked, with all below them. Who has no token and does not come through TLS "
-             "is answered only if it asks for an address, a name without a dot, this server's own name, one in a "
-             "domain of [dns] or one of these: a web page of a stranger can have a browser ask for any other."},
+     .help =
+         "Additional domain names, including their subdomains, that are accepted in the HTTP Host header. IP "
+         "addresses, single-label names, this server's name and names in the served domains are always accepted. To "
+         "prevent DNS rebinding attacks, requests for other hosts are rejected unless they carry a token or use TLS."},
     {"http", "clients", &option_count, AT(clients), .value = "2000", .min = 1, .max = 1000000,
-     .help = "Connections at most; one more is told so (429) and closed."},
+     .help = "Maximum number of HTTP connections. Further connections receive status 429 and are closed."},
     {"http", "clients_per_address", &option_count, AT(clients_per_address), .value = "1000", .min = 1, .max = 1000000,
-     .help = "Of those, the connections from one address at most. Some that do not read replies of megabytes keep all "
-             "others from large ones, for a minute: where strangers may read, fewer are better."},
+     .help = "Maximum number of HTTP connections from one client address. Lower it if untrusted clients have read "
+             "access, because connections that leave large responses unread can block large responses to other clients "
+             "for a minute."},
     {"http", "body_max", &option_size, AT(body_max), .value = "512k", .min = KIB, .max = 64 * MIB,
-     .help = "Bytes of the body of a request at most; a larger one is refused (413)."},
+     .help = "Maximum size of an HTTP request body, in bytes. Larger requests receive status 413."},
     {"http", "idle", &option_duration, AT(idle_ms), .value = "60s", .min = SECOND, .max = HOUR,
-     .help = "How long a connection may take for its next whole request, before it is closed. Requests that wait for a "
-             "change do not count."},
+     .help = "Time within which an HTTP client must send its next complete request before the connection is closed. "
+             "The timeout does not apply while a request is waiting for a registry change."},
 };
 
-const struct config_section http_section = {"http", OPTIONS(options), .size = sizeof(struct config_http),
-                                            .finish = finish,
-                                            .help = "The HTTP interface: the paths of Consul's agent, so that its "
-                                                    "clients work unchanged. rollcall-http(7) has them "
-                                                    "all."};
+const struct config_section http_section = {
+    "http", OPTIONS(options), .size = sizeof(struct config_http), .finish = finish,
+    .help = "The HTTP server, which provides a Consul-compatible API, the native API, Prometheus metrics and the web "
+            "page. See rollcall-http(7)."};

@@ -72,7 +72,7 @@ static void log_rate_limit(uint64_t network, bool is_limited)
     limited_network_text(network, text);
     if (is_limited) {
         log_event(LOG_LEVEL_WARN, "rate_limited", "network", text, "reason",
-                  "it asks for more than [dns] rate_limit answers a second, or somebody does in its name", NULL);
+                  "queries from this network exceed [dns] rate_limit; their source addresses may be spoofed", NULL);
     } else {
         log_event(LOG_LEVEL_INFO, "rate_limit_ended", "network", text, NULL);
     }
@@ -91,7 +91,7 @@ static void log_stall(struct nameserver *n)
         n->stalled_since_ms = since_ms;
         log_event(
             LOG_LEVEL_WARN, "publish_stalled", "retired_bytes", LOG_NUM(answers_retired(n->env->answers)), "reason",
-            "a worker thread stands still and may hold old answers; changes and replies to writes wait for it", NULL);
+            "a DNS worker thread is stalled; DNS updates and replies to writes are delayed until it resumes", NULL);
     } else if (since_ms == 0 && n->stalled_since_ms != 0) {
         log_event(LOG_LEVEL_INFO, "publish_resumed", "publish_stalled_ms", LOG_NUM(now_ms - n->stalled_since_ms), NULL);
         n->stalled_since_ms = 0;

@@ -106,7 +106,7 @@ void given_close(struct given *g)
         bool is_known = find_address(fd, &where);
         log_event(LOG_LEVEL_WARN, "socket_unused", "address", is_known ? listen_text(&where, text) : "unknown",
                   "protocol", type_of(fd) == SOCK_DGRAM ? "udp" : "tcp", "reason",
-                  "it was given to this server, but no `listen` of the configuration names it; it is closed", NULL);
+                  "closing an inherited socket that matches no listen address in the configuration", NULL);
         close(fd);
     }
     free(g->sockets);

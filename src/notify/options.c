@@ -205,64 +205,75 @@ static const char *const notify_format_words[] = {"json", "slack", "matrix", "al
 
 static const struct option options[] = {
     {"notify", "type", &option_choice, AT(type), .sample = "webhook", .words = notify_type_words,
-     .help = "How: mail, webhook (an HTTP POST), exec (a program on this host) or syslog."},
+     .help = "Delivery method for notifications: mail, webhook (an HTTP request), exec (a local program) or syslog."},
     {"notify", "url", &option_url, AT(url), .max = 2000, .sample = "https://hooks.example.com/rollcall",
-     .help = "Where a webhook is, http or https."},
+     .help = "HTTP or HTTPS URL to which a webhook notifier sends its notifications."},
     {"notify", "format", &option_choice, AT(format), .value = "json", .words = notify_format_words,
-     .help = "What a webhook gets: json (all that is known), or what Slack, Mattermost and their like (slack), a room "
-             "of Matrix, or version 2 of Alertmanager's interface expect."},
+     .help = "Payload format of a webhook: json (the native format, with all details), slack (also for Mattermost and "
+             "compatible services), matrix (a Matrix room message), or alertmanager (Alertmanager API v2)."},
     {"notify", "server", &option_server, AT(server), .value = "", .max = 300, .sample = "smtp.example.com:587",
-     .help = "The mail server, host:port, or smtps://host for one that is encrypted from the beginning, as those on "
-             "port 465 are. Without it the one of this host. Of syslog: its socket, if that is not /dev/log."},
+     .help = "For type = mail, the SMTP server as host:port, or smtps://host for implicit TLS (usually port 465). If "
+             "empty, the mail server on this host is used. For type = syslog, the path of the syslog socket, by "
+             "default /dev/log."},
     {"notify", "tls", &option_yesno, AT(has_tls), .value = "yes",
-     .help = "Mail goes only to servers that encrypt (STARTTLS) and have a valid certificate, but for one on this "
-             "host. no: it goes in the clear, and a password, too."},
+     .help = "Whether mail delivery requires STARTTLS and a valid server certificate. A mail server on this host is "
+             "exempt. With no, the mail and any password are sent unencrypted."},
     {"notify", "to", &option_mails, LIST_AT(to), .value = "", .max = 254, .sample = "ops@example.com",
-     .help = "Who gets the mail."},
+     .help = "Recipient addresses of notification mail."},
     {"notify", "from", &option_mail, AT(from), .value = "", .max = 254, .sample = "rollcall@example.com",
-     .help = "Who the mail is from. Without it rollcall at the domain of who gets it."},
+     .help = "Sender address of notification mail. If empty, the sender is rollcall at the recipient's domain."},
     {"notify", "user", &option_text, AT(user), .value = "", .max = 254, .sample = "rollcall",
-     .help = "The user of the mail server or of the webhook, where they ask for one. A webhook that has a password and "
-             "no user gets that as a token (Authorization: Bearer)."},
+     .help = "User name for authentication with the mail server or webhook. If a webhook has a password but no user, "
+             "the password is sent as a bearer token."},
     {"notify", "password", &option_text, AT(password), .value = "", .max = 1000,
-     .help = "The password of user. Better keep it in a file of its own."},
+     .help = "Password for the mail server or webhook. Prefer password_file, which keeps the password out of the "
+             "configuration file."},
     {"notify", "password_file", &option_path, AT(password_file), .value = "", .max = PATH_BYTES,
-     .sample = "/etc/rollcall/mail-password", .help = "A file whose first line is the password."},
+     .sample = "/etc/rollcall/mail-password",
+     .help = "File whose first line is the password for the mail server or webhook."},
     {"notify", "secret", &option_text, AT(secret), .value = "", .max = 1000,
-     .help = "Signs what a webhook gets, so that it knows who sent it. Better keep it in a file of its own."},
+     .help = "Key used to sign webhook requests with HMAC-SHA256, so that the receiver can verify the sender. Prefer "
+             "secret_file, which keeps the key out of the configuration file."},
     {"notify", "secret_file", &option_path, AT(secret_file), .value = "", .max = PATH_BYTES,
-     .sample = "/etc/rollcall/hook-secret", .help = "A file whose first line is the secret."},
+     .sample = "/etc/rollcall/hook-secret", .help = "File whose first line is the key used to sign webhook requests."},
     {"notify", "ca_file", &option_path, AT(ca_file), .value = "", .max = PATH_BYTES, .sample = "/etc/rollcall/ca.pem",
-     .help = "PEM file of those who may sign the certificate of the mail server or the webhook, in place of those that "
-             "the system trusts."},
+     .help = "PEM file with the CA certificates used to verify the mail server or webhook. If no file is set, the "
+             "system trust store is used."},
     {"notify", "command", &option_path, AT(command), .value = "", .max = 4000, .sample = "/usr/local/bin/page-somebody",
-     .help = "The program of exec, by its absolute path, and its arguments, split at blanks. No shell reads it. It "
-             "gets the same JSON as a webhook on its standard input, and the most important of it in its environment. "
-             "Of mail: a program like sendmail in place of a server, as /usr/bin/msmtp. Most that are called sendmail "
-             "gain rights when they start, which they cannot in the [server] sandbox."},
+     .help = "Absolute path of the notification program, followed by its arguments, separated by spaces. No shell is "
+             "used. For type = exec, the program receives the notification as JSON on standard input and its main "
+             "fields in environment variables. For type = mail, it is a sendmail-compatible program, such as "
+             "/usr/bin/msmtp, that is used instead of an SMTP server. Most sendmail programs need setuid or setgid "
+             "privileges, which [server] sandbox prevents."},
     {"notify", "services", &option_texts, LIST_AT(services), .value = "", .max = SERVICE_NAME_MAX,
      .sample = "web, db-*",
-     .help = "The services that are told of; a * stands for any letters. Without it all, and the registry itself."},
+     .help = "Services whose alerts this notifier receives. In a name, * matches any sequence of characters. If empty, "
+             "the notifier receives alerts for all services and for the server itself."},
     {"notify", "tags", &option_texts, LIST_AT(tags), .value = "", .max = INSTANCE_ID_MAX, .sample = "prod",
-     .help = "Only instances that have one of these tags, and services that have such an instance."},
+     .help = "Restricts this notifier to instances that have one of these tags, and to services that have such an "
+             "instance. If empty, alerts are not filtered by tag."},
     {"notify", "events", &option_words, AT(events), .value = "", .words = config_event_words,
      .sample = "critical, service_down, service_up",
-     .help = "What is told: critical (an instance fails its checks), expired (its lease ended), flapping (it is held, "
-             "because it changes too often), passing (it is served again), removed (it was taken away while it had "
-             "failed), service_down (a service has nobody left), service_up (it has again), degraded (the registry "
-             "itself: its "
-             "store, etcd, a node, a certificate) and restored (that is over). Without it all. What is over is told "
-             "only to who heard of its beginning."},
+     .help = "Events that this notifier receives: critical (an instance failed its health checks), expired (its lease "
+             "expired), flapping (it is suppressed because its health changes too often), passing (it recovered), "
+             "removed (a failed instance or service was removed), service_down (a service has no healthy instance), "
+             "service_up (the service recovered), degraded (the server has a problem with its store, etcd, a node or a "
+             "certificate) and restored (that problem is resolved). If empty, all events are sent. A recovery is sent "
+             "only to notifiers that received the original alert."},
     {"notify", "severity", &option_choice, AT(severity), .value = "info", .words = config_severity_words,
-     .help = "How bad it must be at least. critical: clients find nobody, or nothing can be registered. warning: a "
-             "failure that others make up for. The end of a failure is told to who heard of its beginning."},
+     .help =
+         "Minimum severity of the alerts that this notifier receives. An alert is critical if a service has no healthy "
+         "instance or registrations fail. It is a warning if other instances or nodes compensate for the failure. A "
+         "recovery is sent to the notifiers that received the original alert, regardless of this option."},
     {"notify", "group_wait", &option_duration, AT(group_ms), .value = "30s", .max = HOUR,
-     .help = "What happens within this time is one message. What is over before it ends is not told."},
+     .help = "Time for which events are collected before they are sent as one notification. An alert that resolves "
+             "within this time is not sent. 0 sends alerts immediately."},
     {"notify", "repeat_interval", &option_duration, AT(repeat_ms), .value = "4h", .max = 30 * DAY,
-     .help = "What still fails is told again after this time. 0: never."},
+     .help = "Interval at which notifications for unresolved alerts are repeated. 0 disables these reminders."},
     {"notify", "quiet_hours", &option_hours, AT(quiet), .value = "", .sample = "22:00-07:00",
-     .help = "Hours, in the time zone of this host, in which only what is critical is told, and its end. What still "
-             "fails when they end is told then."},
+     .help = "Daily period, as HH:MM-HH:MM in the host's time zone, during which only critical alerts and their "
+             "recoveries are sent. Other alerts are sent when the period ends, if they are still active. If empty, "
+             "there are no quiet hours."},
 };
 
 const struct config_section notify_section = {
@@ -273,7 +284,6 @@ const struct config_section notify_section = {
     .check_name = check_name,
     .init = init,
     .finish = finish,
-    .help =
-        "Somebody who is told when something fails, lasts, or is over: a section for each. In a cluster all nodes need "
-        "the same sections, and one of them sends. Its type decides which other keys it takes. `rollcall notify test "
-        "NAME` tries one."};
+    .help = "Defines a notifier: a destination for alerts, reminders and recovery notifications. The type option "
+            "determines which other options apply. In a cluster, all nodes need the same notify sections, and one node "
+            "sends the notifications. Run `rollcall notify test NAME` to send a test message."};

@@ -11,16 +11,18 @@ static const char *const store_words[] = {"memory", "sqlite", "etcd", NULL};
 static const struct option options[] = {
     {"store", "type", &option_word, AT(type), .value = "sqlite", .dev_value = "memory", .words = store_words,
      .is_fixed = true,
-     .help = "What keeps the registrations. sqlite: a file; what was acknowledged survives a crash and a power cut. "
-             "memory: nothing is kept past the end of the process. etcd: a cluster's common registry; see [etcd]."},
+     .help = "Storage backend for registrations. With sqlite, they are stored in a local file, and acknowledged "
+             "changes survive a crash or power failure. With memory, they are lost when the server exits. With etcd, "
+             "they are shared by the nodes of a cluster; see [etcd]."},
     {"store", "path", &option_path, AT(path), .value = "", .max = PATH_BYTES, .is_fixed = true,
      .sample = "/var/lib/rollcall/registry.db",
-     .help = "The file of an sqlite store, on a local disk; FILE.lock, FILE-wal and FILE-shm lie beside it. Without it "
-             "registry.db in state_dir. The folder is made if only that one is missing. Other stores have no file."},
+     .help = "Path of the SQLite database, which must be on a local disk. If empty, registry.db in [server] state_dir "
+             "is used. The server also creates PATH.lock, PATH-wal and PATH-shm, and creates the directory if its "
+             "parent exists. Applies only to type = sqlite."},
 };
 
 const struct config_section store_section = {"store", OPTIONS(options), .size = sizeof(struct config_store),
-                                             .help = "Where registrations are kept."};
+                                             .help = "Storage of the registered instances."};
 
 bool config_is_cluster(const struct config *c)
 {

@@ -72,8 +72,10 @@ static void count(struct turn *t, uint64_t spent_ms)
     t->this_ms = spent_ms > t->this_ms ? spent_ms : t->this_ms;
     if (spent_ms > LONG_MS && (t->told_ms == 0 || now_ms - t->told_ms >= TOLD_MS)) {
         t->told_ms = now_ms;
-        log_event(LOG_LEVEL_WARN, "slow_loop_iteration", "duration_ms", LOG_NUM((long long)spent_ms), "reason",
-                  "the control thread did nothing else meanwhile; DNS was answered", NULL);
+        log_event(
+            LOG_LEVEL_WARN, "slow_loop_iteration", "duration_ms", LOG_NUM((long long)spent_ms), "reason",
+            "the control thread was busy, which delayed registrations and health checks; DNS workers kept running",
+            NULL);
     }
 }
 

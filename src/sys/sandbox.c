@@ -109,7 +109,7 @@ static void on_refused(int number, siginfo_t *info, void *context)
     char text[24];
     log_event(LOG_LEVEL_ERROR, "system_call_refused", "call",
               call < CALLS_MAX && call_names[call] != NULL ? call_names[call] : log_num(text, call), "reason",
-              "[server] sandbox is strict", NULL);
+              "the system call is not allowed and [server] sandbox is strict, so the server exits", NULL);
     signal(SIGSYS, SIG_DFL);
     raise(SIGSYS); /* when this handler returns */
 }

@@ -166,7 +166,7 @@ static void log_waiting(struct local_node *n)
     if (n->tell_ms != 0) { /* not at once: most starts take no time */
         cluster_status(n->cluster, &now);
         log_event(LOG_LEVEL_WARN, "waiting_for_etcd", "reason",
-                  now.failing[0] != '\0' ? now.failing : "it is being read", NULL);
+                  now.failing[0] != '\0' ? now.failing : "the registry is still being loaded from etcd", NULL);
         supervisor_tell("STATUS=waiting for etcd\nEXTEND_TIMEOUT_USEC=" PATIENCE);
     }
     n->tell_ms = n->time->mono_ms + TELL_MS;
@@ -180,8 +180,9 @@ static void log_staleness(struct local_node *n)
     if (n->is_stale) {
         n->stale_since_ms = n->time->mono_ms - now.age_ms;
         log_event(LOG_LEVEL_WARN, "stale", "age_ms", now.age_ms != UINT64_MAX ? LOG_NUM(now.age_ms) : "unknown",
-                  "reason", now.failing[0] != '\0' ? now.failing : "etcd does not answer", "impact",
-                  "names are answered as they were; nothing is registered and no lease ends here", NULL);
+                  "reason", now.failing[0] != '\0' ? now.failing : "etcd is not responding", "impact",
+                  "DNS is served from the last known data; this node rejects registrations and suspends lease expiry",
+                  NULL);
     } else {
         log_event(LOG_LEVEL_INFO, "fresh", "stale_ms", LOG_NUM(n->time->mono_ms - n->stale_since_ms), NULL);
     }
@@ -221,7 +222,7 @@ static void begin_iteration(struct local_node *n)
     if (cluster_is_superseded(n->cluster)) {
         log_event(
             LOG_LEVEL_ERROR, "superseded", "node", n->name, "reason",
-            "another process started under this name and has taken its place; two nodes need two names ([etcd] node)",
+            "another process joined the cluster with this node name and took over; give each node a unique [etcd] node",
             NULL);
         module_shut_down(n->env, STOP_SUPERSEDED);
     } else if (cluster_is_ready(n->cluster)) {

@@ -36,8 +36,8 @@ static void log_policy(const struct effect *x)
 {
     const struct service *s = x->u.change.service;
     if (s->is_hidden) {
-        log_event(LOG_LEVEL_WARN, "service_hidden", "service", s->name, "reason", "a static name of the zone file wins",
-                  NULL);
+        log_event(LOG_LEVEL_WARN, "service_hidden", "service", s->name, "reason",
+                  "the zone file defines the same name, and its records take precedence over the service", NULL);
     } else {
         log_event(LOG_LEVEL_DEBUG, "service_options", "service", s->name, NULL);
     }
@@ -57,8 +57,9 @@ static void log_guard(enum change_kind kind, const struct service *s)
 {
     log_event(LOG_LEVEL_WARN, change_kind_name(kind), "service", s->name, "registered", LOG_NUM(s->n_registered),
               "passing", LOG_NUM(s->n_served), "failed", LOG_NUM(s->n_failed), "reason",
-              kind == CHANGE_GUARD_BEGAN ? "below protect_threshold: the failed ones are served, too"
-                                         : why_guard_ended(s),
+              kind == CHANGE_GUARD_BEGAN
+                  ? "the share of healthy instances is below protect_threshold, so failed instances are also served"
+                  : why_guard_ended(s),
               NULL);
 }
 

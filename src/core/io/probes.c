@@ -54,15 +54,18 @@ static void warn_of_load(struct probes *p, const struct probe_job *job)
     if (job->late_ms > PROBE_LATE_MS && may_warn(p, &p->late_warned_ms)) {
         log_event(LOG_LEVEL_WARN, "probes_late", "late_ms", LOG_NUM((long long)job->late_ms), "running",
                   LOG_NUM((long long)n.running), "waiting", LOG_NUM((long long)n.waiting), "reason",
-                  n.running >= health_config(p->env->config)->max_probes ? "max_probes run already; many do not answer?"
-                                                                         : "more became due than could be started",
+                  n.running >= health_config(p->env->config)->max_probes
+                      ? "the [health] max_probes limit is reached; many health checks may be timing out"
+                      : "health checks became due faster than the server could start them",
                   NULL);
     }
     if (n.checks > p->env->max_probe_connections && !p->has_warned_kept) {
         p->has_warned_kept = true;
-        log_event(LOG_LEVEL_WARN, "probe_connection_limit", "checks", LOG_NUM((long long)n.checks), "limit",
-                  LOG_NUM((long long)p->env->max_probe_connections), "reason",
-                  "probes beyond them connect anew each time; raise LimitNOFILE or ulimit -n", NULL);
+        log_event(
+            LOG_LEVEL_WARN, "probe_connection_limit", "checks", LOG_NUM((long long)n.checks), "limit",
+            LOG_NUM((long long)p->env->max_probe_connections), "reason",
+            "too few file descriptors to keep a connection open for every health check; raise LimitNOFILE or ulimit -n",
+            NULL);
     }
 }
 

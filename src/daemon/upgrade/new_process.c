@@ -116,7 +116,7 @@ static void relieve(struct predecessor *p)
     } while (rc == ERR_MORE); /* while it lives both answer DNS, but only one may take requests */
     if (rc != 0) {
         log_event(LOG_LEVEL_WARN, "old_process_died", "reason",
-                  "the replaced server has ended without a word; this one goes on", NULL);
+                  "the old process exited unexpectedly during the upgrade; the new process continues", NULL);
     }
     close(p->fd);
     p->fd = -1;

@@ -276,7 +276,7 @@ static void on_gone(struct server *s)
     if (x->stage == SUCCESSOR_SERVES)
         return; /* there is no way back */
     log_event(LOG_LEVEL_WARN, "upgrade_failed", "pid", LOG_NUM(x->pid), "reason",
-              "the new process has ended before it could serve", NULL);
+              "the new process exited before it was ready to serve", NULL);
     if (x->stage == SUCCESSOR_READS) {
         set_stage(s, SUCCESSOR_FAILED);
         return;
@@ -332,7 +332,7 @@ static void end_late(struct successor *x, uint64_t now_ms)
     bool is_awaited = x->stage >= SUCCESSOR_STARTS && x->stage <= SUCCESSOR_READS;
     if (is_awaited && now_ms >= x->end_ms) {
         log_event(LOG_LEVEL_WARN, "upgrade_timeout", "pid", LOG_NUM(x->pid), "reason",
-                  "it does not serve in time, and is killed", NULL);
+                  "the new process did not become ready in time and is being killed", NULL);
         x->end_ms = now_ms + TAKE_MS;
         (void)kill(x->pid, SIGKILL);
     }
@@ -372,7 +372,7 @@ void successor_await(struct server *s)
         ev_io_start(s->env.loop, &x->on_connect);
     } else {
         log_event(LOG_LEVEL_WARN, "upgrade_unavailable", "reason",
-                  s->sockets.n_dns > 0 ? strerror(errno) : "it listens to no DNS", NULL);
+                  s->sockets.n_dns > 0 ? strerror(errno) : "the server has no DNS listener", NULL);
     }
 }
 

@@ -24,7 +24,7 @@ static void on_tell(void *arg, const char *why)
     struct exports *x = arg;
     snprintf(x->waits, sizeof(x->waits), "%s", why != NULL ? why : "");
     if (why != NULL)
-        log_event(LOG_LEVEL_WARN, "export_stalled", "reason", why, "impact", "it is tried again", NULL);
+        log_event(LOG_LEVEL_WARN, "export_stalled", "reason", why, "impact", "the operation will be retried", NULL);
     else
         log_event(LOG_LEVEL_INFO, "export_resumed", NULL);
 }

@@ -64,7 +64,9 @@ static void on_tell(void *arg, const char *key, const char *why)
     snprintf(m->waits, sizeof(m->waits), "%s", why != NULL ? why : "");
     if (why != NULL) {
         log_event(LOG_LEVEL_WARN, "import_stalled", "reason", why, "impact",
-                  m->is_complete ? "what was imported stays as it is" : "it is tried again", NULL);
+                  m->is_complete ? "previously imported instances are still served but are not updated"
+                                 : "the operation will be retried",
+                  NULL);
     } else {
         log_event(LOG_LEVEL_INFO, "import_resumed", NULL);
     }
@@ -137,13 +139,14 @@ static void finish_startup(struct module_env *env, bool is_complete)
 {
     if (!is_complete && env->upgrade == UPGRADE_TAKING_OVER) {
         log_event(LOG_LEVEL_ERROR, "start_failed", "reason",
-                  "etcd does not give what is to be imported; the running server, which may have it, goes on", NULL);
+                  "cannot read the [etcd] import keys; the upgrade is aborted and the old process continues to serve",
+                  NULL);
         module_shut_down(env, STOP_FAILED);
         return;
     }
     if (!is_complete) {
-        log_event(LOG_LEVEL_WARN, "import_timeout", "reason", "etcd has not given all of it in time", "impact",
-                  "names are answered without the rest", NULL);
+        log_event(LOG_LEVEL_WARN, "import_timeout", "reason", "the initial import from etcd did not complete in time",
+                  "impact", "DNS responses omit the instances that have not been imported yet", NULL);
     }
     env->emit(env, MODULE_SYNCED);
     changes_restart(core_parts(env->core)->changes, registry_revision(env->registry)); /* the import was quiet */

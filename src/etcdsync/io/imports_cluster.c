@@ -75,7 +75,7 @@ void imports_reply(void *arg, const struct effect *reply)
         return;
     if (m->time->mono_ms >= m->tell_ms) { /* what is wrong with one is wrong with many, each time */
         m->tell_ms = m->time->mono_ms + TELL_MS;
-        log_event(LOG_LEVEL_WARN, "import_refused", "reason", why, "impact", "it is tried again", NULL);
+        log_event(LOG_LEVEL_WARN, "import_refused", "reason", why, "impact", "the operation will be retried", NULL);
     }
     m->look_ms = m->time->mono_ms + AGAIN_MS;
 }

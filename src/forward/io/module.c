@@ -63,7 +63,8 @@ static void add_server(struct gathering *g, const struct forward_server *server,
     while (i < o->table.n_servers && memcmp(&o->table.servers[i], server, sizeof(*server)) != 0)
         i++;
     if (i == FORWARD_SERVERS_MAX) {
-        log_event(LOG_LEVEL_WARN, "forward_limit_exceeded", "reason", "only the first 32 upstreams are asked", NULL);
+        log_event(LOG_LEVEL_WARN, "forward_limit_exceeded", "reason", "too many upstreams; only the first 32 are used",
+                  NULL);
         return;
     }
     uint32_t bit = UINT32_C(1) << i;
@@ -81,7 +82,8 @@ static void add_file(struct gathering *g, const char *path)
     memset(servers, 0, sizeof(servers));
     int n = host_name_servers(path, servers, CONFIG_LIST_MAX);
     if (n < 0)
-        log_event(LOG_LEVEL_WARN, "forward_file_unreadable", "file", path, "reason", "it cannot be read", NULL);
+        log_event(LOG_LEVEL_WARN, "forward_file_unreadable", "file", path, "reason",
+                  "cannot read this file, which is listed in [forward] upstreams", NULL);
     for (int i = 0; i < n; i++)
         add_server(g, &servers[i], false);
 }
@@ -128,7 +130,7 @@ static void add_route(struct gathering *g, const struct config_forward *section,
     bool has_host = false; /* that is still to be resolved, perhaps; if it cannot, that is told */
     if (o->table.n_routes == FORWARD_ROUTES_MAX) {
         log_event(LOG_LEVEL_WARN, "forward_limit_exceeded", "reason",
-                  "only the first 63 sections [forward DOMAIN] hold", NULL);
+                  "too many [forward DOMAIN] sections; only the first 63 are used", NULL);
         return;
     }
     g->servers = 0;
@@ -138,7 +140,7 @@ static void add_route(struct gathering *g, const struct config_forward *section,
     }
     if (section->n_upstreams > 0 && g->servers == 0 && !has_host) {
         log_event(LOG_LEVEL_WARN, "no_upstreams", "domain", dns_name_text(section->domain.wire, name), "reason",
-                  "no upstream is left but this server itself: set [forward] upstreams", NULL);
+                  "no upstream other than this server itself is available; set [forward] upstreams", NULL);
     }
     o->table.routes[o->table.n_routes++] = (struct forward_route){.domain = section->domain,
                                                                   .as = section->as,
@@ -202,10 +204,12 @@ void forwarding_networks(const struct config_clients *c, networks_add *add, void
         is_well = add(list, &c->networks[i]) && is_well;
     if (v.is_full) {
         log_event(LOG_LEVEL_WARN, "too_many_networks", "reason",
-                  "this host has more networks than a list of clients can hold", NULL);
+                  "this host has too many networks for an access list; the keyword local does not cover all of them",
+                  NULL);
     }
     if (!is_well)
-        log_event(LOG_LEVEL_WARN, "networks_unknown", "reason", "the networks of this host are not all known", NULL);
+        log_event(LOG_LEVEL_WARN, "networks_unknown", "reason",
+                  "an access list is incomplete: it is full, or the networks of this host cannot be listed", NULL);
 }
 
 static bool add_to_acl(void *acl, const struct config_network *network)
@@ -271,7 +275,8 @@ static void on_poll(struct ev_loop *loop, struct ev_timer *timer, int events)
     }
     uint64_t networks = host_networks_digest();
     if (networks != f->networks) {
-        log_event(LOG_LEVEL_INFO, "networks_changed", "impact", "clients of this host's networks are known anew", NULL);
+        log_event(LOG_LEVEL_INFO, "networks_changed", "impact",
+                  "access lists that use the keyword local now match this host's current networks", NULL);
         f->networks = networks;
         has_changed = true;
     }

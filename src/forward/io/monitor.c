@@ -84,7 +84,7 @@ static void log_failing(const struct forwarding *f, uint32_t servers)
         buf_printf(&why, "%s%s %s", why.len > 0 ? ", " : "", text_of(&f->options.table.servers[i], text), state_of(&h));
     }
     log_event(LOG_LEVEL_WARN, "upstreams_failing", "reason", buf_cstr(&why), "impact",
-              "names outside the domains are not answered", NULL);
+              "queries for names outside the served domains fail", NULL);
     buf_fini(&why);
 }
 

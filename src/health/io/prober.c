@@ -104,7 +104,7 @@ static void warn_of_root(const struct config_script *scripts, size_t n)
     for (size_t i = 0; i < n; i++)
         if (scripts[i].user == NULL && geteuid() == 0)
             log_event(LOG_LEVEL_WARN, "script_runs_as_root", "script", scripts[i].name, "remedy",
-                      "give it a `user`, or the server one", NULL);
+                      "set an unprivileged user in the [script] section or in [server]", NULL);
 }
 
 int prober_set_scripts(struct prober *p, const struct config_script *scripts, size_t n, struct err *e)

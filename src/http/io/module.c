@@ -137,7 +137,9 @@ static void reloaded(void *self, const void *tokens)
     uint64_t digest = s->certificate_digest != 0 ? host_file_digest(s->certificate_path) : 0;
     if (digest != 0 && digest != s->certificate_digest) {
         log_event(LOG_LEVEL_WARN, "restart_needed", "options", "http.tls_cert", "reason",
-                  "the file has changed, and a reload does not read it: restart, or use rollcalld --replace", NULL);
+                  "the certificate file changed, but a reload does not read it; restart the server or run rollcalld "
+                  "--replace",
+                  NULL);
     }
 }
 

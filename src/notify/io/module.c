@@ -55,7 +55,7 @@ static void on_sent(void *arg, const struct notifier_result *r)
                   "duration_ms", LOG_NUM(r->took_ms), NULL);
     } else if (is_news) {
         log_event(LOG_LEVEL_WARN, "notify_failed", "notifier", r->notifier, "reason", r->why, "impact",
-                  "it is tried again until it is told", NULL);
+                  "delivery will be retried until it succeeds", NULL);
     }
     turn_wake(n->env->turn);
 }
@@ -96,7 +96,7 @@ static void restore_state(struct alerting *n, bool is_leader)
         rc = n->env->store_vtable->kept(n->env->store, gather, &all, &e);
     if (rc != 0) {
         log_event(LOG_LEVEL_WARN, "alert_state_lost", "reason", e.text[0] != '\0' ? e.text : err_meaning(rc), "impact",
-                  "what was told before may be told again", NULL);
+                  "notifications that were already delivered may be sent again", NULL);
     }
     apply_state(n, &all, is_leader);
     kept_fini(&all);

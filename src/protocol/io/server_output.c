@@ -81,7 +81,8 @@ static bool drop_watcher(struct conn *c)
     char peer[CONN_PEER_MAX];
     c->control->counts.slow_watchers++;
     log_event(LOG_LEVEL_WARN, "watcher_dropped", "client", conn_peer(c, peer), "reason",
-              "it reads slower than the history forgets", NULL);
+              "the client reads too slowly: its next revision is no longer in the change history ([registry] history)",
+              NULL);
     return false;
 }
 

@@ -241,7 +241,8 @@ static void tell_log(const struct resolver *r, const char *name, const char *why
     else
         log_event(LOG_LEVEL_WARN, "host_unresolved", "name", name, "reason", why, NULL);
     if (turn == HOST_BEGINS_TO_FAIL && n.failing == TOLD_MAX)
-        log_event(LOG_LEVEL_WARN, "hosts_unresolved", "reason", "many names fail: further ones are not told", NULL);
+        log_event(LOG_LEVEL_WARN, "hosts_unresolved", "reason",
+                  "too many host names cannot be resolved; further failures are not logged", NULL);
 }
 
 static void give(struct resolver *r)

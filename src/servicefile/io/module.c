@@ -159,7 +159,7 @@ static void tell_folder(struct services *v, bool is_there, bool is_forced)
     const char *path = v->env->config->registry.services_dir;
     if (path != NULL && !is_there && (v->has_folder || is_forced)) {
         log_event(v->has_folder ? LOG_LEVEL_WARN : LOG_LEVEL_INFO, "services_dir", "path", path, "reason",
-                  "there is no such folder, so it has no files", NULL);
+                  "the directory does not exist, so no service files are loaded", NULL);
     }
     v->has_folder = is_there;
 }
@@ -229,7 +229,8 @@ static void rescan(struct services *v, bool is_forced)
 {
     services_watch_set(v->watch, v->env->config->registry.services_dir);
     if (read_and_apply(v, is_forced) == ERR_NOMEM) {
-        log_event(LOG_LEVEL_ERROR, "service_file", "reason", "out of memory", "impact", "it is tried again soon", NULL);
+        log_event(LOG_LEVEL_ERROR, "service_file", "reason", "out of memory", "impact",
+                  "loading the service files will be retried shortly", NULL);
         services_watch_again(v->watch);
     }
 }

@@ -132,7 +132,8 @@ static void tell(struct sqlite_store *s, int rc, const struct err *e)
     pthread_mutex_unlock(&s->lock);
     if (rc != 0 && !was_failing)
         log_event(LOG_LEVEL_ERROR, "store_failing", "reason", e->text, "impact",
-                  "registrations and other changes are refused until it can be written again; all else goes on", NULL);
+                  "registrations and other changes are rejected until the store is writable again; DNS is still served",
+                  NULL);
     else if (rc == 0 && was_failing)
         log_event(LOG_LEVEL_WARN, "store_recovered", "path", s->path, NULL);
 }
@@ -432,7 +433,9 @@ static bool hangs(struct sqlite_store *s)
     if (is_so && s->status.failing[0] == '\0') {
         (void)snprintf(s->status.failing, sizeof(s->status.failing), "%s: the disk does not answer", s->path);
         log_event(LOG_LEVEL_ERROR, "store_failing", "reason", s->status.failing, "impact",
-                  "registrations and other changes wait for it; leases end and checks count all the same", NULL);
+                  "registrations and other changes are delayed until the store responds; lease expiry and health "
+                  "checks continue",
+                  NULL);
     }
     return is_so;
 }

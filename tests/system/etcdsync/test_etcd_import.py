@@ -141,7 +141,7 @@ def test_without_etcd_nobody_takes_the_place_of_who_has_it(importer, etcd):
             s.wait_log("event=restored")
             etcd.ctl("put", "/svc/web/b", "10.0.0.3:80")
             etcd.ctl("del", "/svc/web/a")
-            with pytest.raises(ServerError, match="etcd does not give what is to be imported"):
+            with pytest.raises(ServerError, match="import keys; the upgrade is aborted"):
                 s.wait_ready()
         finally:
             s.process = old

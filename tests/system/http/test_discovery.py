@@ -38,7 +38,8 @@ def test_metrics_count_what_happens(server):
         "rollcall_registrations_total": 3, "rollcall_ready": 1, "rollcall_clients": 1,
     }
     assert {name: found.get(name) for name in expected} == expected
-    assert found['rollcall_loop_iteration_duration_seconds_bucket{le="+Inf"}'] == found["rollcall_loop_iteration_duration_seconds_count"] > 0
+    assert found['rollcall_loop_iteration_duration_seconds_bucket{le="+Inf"}'] \
+        == found["rollcall_loop_iteration_duration_seconds_count"] > 0
     assert found["process_resident_memory_bytes"] > 1e6
     assert not any(name.startswith("rollcall_cluster") for name in found)
 

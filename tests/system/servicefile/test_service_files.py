@@ -116,8 +116,8 @@ def test_a_broken_file_keeps_what_it_said(site):
 def test_a_file_that_is_wrong_at_the_start_is_said_and_others_are_served(site):
     s = site({"web.json": text(web=[A]), "bad.json": '{"services": [{"nmae": "x"}]}'})
     assert addresses(s, "web") == ["10.0.0.5"]
-    s.wait_log('bad.json:1: services[0].nmae: unknown key of a service; did you mean \\"name\\"?" impact="nothing of the '
-               'file holds"')
+    s.wait_log('bad.json:1: services[0].nmae: unknown key of a service; did you mean \\"name\\"?" '
+               'impact="nothing of the file holds"')
 
 
 def test_minus_t_refuses_what_a_start_only_tells(site):

@@ -153,7 +153,8 @@ def test_what_stays_as_it_was(store_server, kill):
     for old, new in zip(before + full, rows(s) + rows(s, "web-1"), strict=True):
         assert {k: new[k] for k in shown} == {k: old[k] for k in shown}
         # its full time anew: 150 s less, if it had gone on
-        assert new["remaining"] is None if new["id"] == "forever" else new["lease"] - 100 < new["remaining"] <= new["lease"]
+        assert new["remaining"] is None if new["id"] == "forever" \
+            else new["lease"] - 100 < new["remaining"] <= new["lease"]
     assert [r["id"] for r in rows(s)] == ["i5", "i3", "i9", "forever"]
     assert state(s, "web", "i3") == "draining"
     with pytest.raises(Exception, match="is held for"):

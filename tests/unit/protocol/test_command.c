@@ -75,8 +75,8 @@ static void what_failed_is_shown(void **state)
     w.time.wall_us += 90000000;
     protocol_say(&w, "REPORT web a PASSING\n");
     expect("EVENTS WEB COUNT 1\n",
-           "*1\r\n%10\r\n" FIELD("$8\r\nseverity", "$4\r\ninfo") FIELD("$5\r\nevent", "$4\r\nback")
-               FIELD("$7\r\nservice", "$3\r\nweb") FIELD("$2\r\nid", "_") FIELD("$3\r\nwhy", "$0\r\n")
+           "*1\r\n%10\r\n" FIELD("$8\r\nseverity", "$4\r\ninfo") FIELD("$5\r\nevent", "$10\r\nservice_up")
+               FIELD("$7\r\nservice", "$3\r\nweb") FIELD("$2\r\nid", "_") FIELD("$6\r\nreason", "$0\r\n")
                    FIELD("$6\r\nnumber", ":2013") FIELD("$7\r\ntime_us", ":1700000092000000")
                        FIELD("$6\r\nserved", ":1") FIELD("$10\r\nregistered", ":1")
                            FIELD("$11\r\nduration_ms", ":92000"));

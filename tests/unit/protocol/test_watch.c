@@ -97,7 +97,7 @@ static void a_watch_of_events(void **state)
     expect("REGISTER db 10.0.0.5 80 ID b\n", REPLY("b", "1004"));
     frames = protocol_say(&w, "REPORT web a PASSING\n");
     assert_non_null(strstr(frames, "$7\r\npassing\r\n"));
-    assert_non_null(strstr(frames, "$4\r\nback\r\n"));
+    assert_non_null(strstr(frames, "$10\r\nservice_up\r\n"));
     expect("WATCH db EVENTS\n", "+OK\r\n*2\r\n$4\r\nlive\r\n:2011\r\n");
     expect("WATCH * EVENTS FROM 2011\n", "+OK\r\n*2\r\n$4\r\nlive\r\n:2011\r\n");
     expect("WATCH web CHANGES FROM 1\n", "-BADARG argument 2 (\"CHANGES\") must be EVENTS\r\n");
