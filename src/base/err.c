@@ -40,7 +40,7 @@ const char *err_meaning(int code)
     case 0:
         return "no error";
     default:
-        return "an unknown error";
+        return "unknown error";
     }
 }
 

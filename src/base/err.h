@@ -11,17 +11,17 @@
 /*       name             value  word for the wire  meaning */
 #define ERR_TABLE(X)                                                                                                   \
     X(ERR_NOMEM, -1, "UNAVAILABLE", "out of memory")                                                                   \
-    X(ERR_BADARG, -2, "BADARG", "an argument is wrong")                                                                \
+    X(ERR_BADARG, -2, "BADARG", "invalid argument")                                                                    \
     X(ERR_NOLEASE, -3, "NOLEASE", "no such lease")                                                                     \
     X(ERR_NOAUTH, -4, "NOAUTH", "authentication required")                                                             \
-    X(ERR_LIMIT, -5, "LIMIT", "a limit was passed")                                                                    \
-    X(ERR_UNAVAILABLE, -6, "UNAVAILABLE", "the store cannot take the change now")                                      \
+    X(ERR_LIMIT, -5, "LIMIT", "limit exceeded")                                                                        \
+    X(ERR_UNAVAILABLE, -6, "UNAVAILABLE", "store temporarily unavailable")                                             \
     X(ERR_FORMAT, -7, "BADARG", "malformed")                                                                           \
-    X(ERR_SPACE, -8, "LIMIT", "does not fit")                                                                          \
-    X(ERR_IO, -9, "UNAVAILABLE", "input or output failed")                                                             \
-    X(ERR_MORE, -10, "BADARG", "incomplete, more bytes are needed")                                                    \
+    X(ERR_SPACE, -8, "LIMIT", "data too large")                                                                        \
+    X(ERR_IO, -9, "UNAVAILABLE", "I/O error")                                                                          \
+    X(ERR_MORE, -10, "BADARG", "incomplete input")                                                                     \
     X(ERR_NOTFOUND, -11, "BADARG", "not found")                                                                        \
-    X(ERR_MOVED, -12, "MOVED", "another node keeps this lease")
+    X(ERR_MOVED, -12, "MOVED", "another node owns this lease")
 
 enum err_code {
 #define ERR_ENUM(name, value, word, text) name = value,

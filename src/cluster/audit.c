@@ -49,7 +49,7 @@ static void nodes_done(void *arg, int code, const char *why, const struct etcd_r
         n_known++;
     }
     if (!is_same || n_known != n_live)
-        copy_want(c, "what is known of nodes is not what etcd has");
+        copy_want(c, "the local node list differs from etcd");
     cluster_wake(c);
 }
 
@@ -75,7 +75,7 @@ static void audit_done(void *arg, int code, const char *why, const struct etcd_r
     for (size_t i = 0; i < r->n && is_same; i++)
         is_same = is_known(c, &r->kvs[i]);
     if (!is_same)
-        copy_want(c, "what is known of instances is not what etcd has");
+        copy_want(c, "the local instance list differs from etcd");
     else if (!x->is_doubtful)
         x->from = x->at;
     x->are_nodes_next = is_same;

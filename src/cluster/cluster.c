@@ -104,17 +104,17 @@ static int check_options(const struct cluster_options *o, struct err *e)
     size_t len = strnlen(o->prefix, PREFIX_MAX + 1);
     if (!node_name_is_good(o->node))
         return err_set(e, ERR_BADARG,
-                       "node \"%.64s\": 1 to %d letters, digits, dots, hyphens and underscores are expected", o->node,
-                       NODE_NAME_MAX);
+                       "invalid node name \"%.64s\": expected 1 to %d letters, digits, dots, hyphens and underscores",
+                       o->node, NODE_NAME_MAX);
     bool is_good = len > 0 && len <= PREFIX_MAX && o->prefix[len - 1] == '/';
     for (size_t i = 0; i < len; i++)
         is_good = is_good && o->prefix[i] > ' ' && o->prefix[i] <= '~';
     if (!is_good)
         return err_set(e, ERR_BADARG,
-                       "prefix \"%.64s\": at most %d printable characters that end with a slash are expected",
+                       "invalid prefix \"%.64s\": expected at most %d printable characters that end with a slash",
                        o->prefix, PREFIX_MAX);
     if (strlen(o->address) >= ADDRESS_MAX || strpbrk(o->address, "\n ") != NULL)
-        return err_set(e, ERR_BADARG, "address \"%.64s\": address:port is expected", o->address);
+        return err_set(e, ERR_BADARG, "invalid address \"%.64s\": expected address:port", o->address);
     return 0;
 }
 

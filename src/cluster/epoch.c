@@ -111,7 +111,7 @@ void epoch_raise(struct cluster *c, const struct etcd_header *header, const stru
         return;
     }
     cluster_log(c, LOG_LEVEL_INFO, "new_epoch", "etcd",
-                "it is new to us: public revisions begin above all former ones");
+                "new or restored etcd data; registry revisions continue above all earlier ones");
     c->copy.is_asking = true;
     c->parts.etcd->vtable->txn(c->parts.etcd, &txn, CALL_MS, raise_done, c);
 }

@@ -243,9 +243,9 @@ void events_received(void *arg, const struct etcd_header *header, const struct e
         if (events[i].kv.mod_revision <= c->received)
             continue;
         if (!read_last(c, events + i, end - i, &last))
-            copy_want(c, "public revisions begin elsewhere now");
+            copy_want(c, "the revision epoch changed");
         else if (apply_all(c, events + i, end - i, &last) != 0)
-            copy_want(c, "there was no memory for an event");
+            copy_want(c, "out of memory while applying an etcd event");
     }
     cluster_wake(c);
 }

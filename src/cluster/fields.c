@@ -78,7 +78,7 @@ int fields_parse(const struct record_field *rows, size_t n, char *text, void *to
         text = end != NULL ? end + 1 : text + strlen(text);
         char *value = strchr(line, ' ');
         if (value == NULL)
-            return err_set(e, ERR_FORMAT, "\"%.64s\": a word, a blank and a value are expected", line);
+            return err_set(e, ERR_FORMAT, "invalid field \"%.64s\": expected a name, a space and a value", line);
         *value++ = '\0';
         const struct record_field *row = find_row(rows, n, line, &next);
         uint64_t number;
@@ -89,7 +89,7 @@ int fields_parse(const struct record_field *rows, size_t n, char *text, void *to
         else if (read_number(value, &number))
             memcpy((char *)to + row->at, &number, sizeof(number));
         else
-            return err_set(e, ERR_FORMAT, "%s \"%.32s\": a number is expected", line, value);
+            return err_set(e, ERR_FORMAT, "invalid %s \"%.32s\": expected a number", line, value);
     }
     *rest = *text == '\n' ? text + 1 : text;
     return 0;

@@ -15,7 +15,7 @@
 #define SYNC_MS   2000 /* from the request: then nobody knows */
 #define SYNCS_MAX 4    /* reads for them at a time */
 
-static const char no_view[] = "etcd cannot confirm now what it holds";
+static const char no_view[] = "cannot confirm the current revision with etcd";
 
 bool view_is_fresh(const struct cluster *c)
 {

@@ -192,7 +192,7 @@ static void watch_ended(void *arg, int code, const char *why)
     (void)etcd_answered(c, code, why);
     retry_later(c, &c->copy.retry);
     if (code == ERR_NOTFOUND)
-        copy_want(c, "etcd has dropped the changes since");
+        copy_want(c, "etcd has compacted the revisions needed to resume the watch");
     cluster_wake(c);
 }
 
@@ -219,7 +219,7 @@ void copy_begin(struct cluster *c)
 {
     struct resync *p = &c->copy;
     if (copy_is_followed(c) && c->session.was_taken && !p->is_own)
-        copy_want(c, "the node key is ours now, and so is what it owns");
+        copy_want(c, "this process took over the node name and must load the node's instances");
     if (p->watcher != NULL || p->is_asking || !is_due(c, p->retry.at_ms))
         return;
     bool is_told = list_is_empty(&c->events) && c->telling == NULL;

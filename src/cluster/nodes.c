@@ -100,7 +100,7 @@ uint64_t node_incarnation(const struct etcd_kv *kv)
 static void node_gone(struct cluster *c, struct node *n)
 {
     if (n->mod != 0)
-        cluster_log(c, LOG_LEVEL_INFO, "node_left", n->name, "its session is over");
+        cluster_log(c, LOG_LEVEL_INFO, "node_left", n->name, "the node's etcd session ended");
     forget_key(n);
     n->gone_ms = n->round_ms = c->now_ms;
 }
@@ -176,11 +176,12 @@ int nodes_pass(struct cluster *c, const struct store_op *op)
     if (i == NULL)
         return ERR_NOMEM;
     if (n->mod == 0 || n == c->self) {
-        item_answer(c, i, NEWS_FAILED, ERR_UNAVAILABLE, "the node that keeps this lease is gone");
+        item_answer(c, i, NEWS_FAILED, ERR_UNAVAILABLE, "the node that owns this lease has left the cluster");
         return 0;
     }
     if (draws_from(c, n)) {
-        item_answer(c, i, NEWS_FAILED, ERR_UNAVAILABLE, "the node that keeps this lease has too many");
+        item_answer(c, i, NEWS_FAILED, ERR_UNAVAILABLE,
+                    "the node that owns this lease has too many leases; rebalancing");
         return 0;
     }
     i->cluster = c;

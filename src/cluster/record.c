@@ -127,7 +127,9 @@ static int check_names(const struct record_header *h, const char *path, struct e
     if (rc != 0)
         return rc;
     (void)record_path(h->service, h->in.id, own);
-    return strcmp(own, path) == 0 ? 0 : err_set(e, ERR_FORMAT, "it belongs to the key %s", own);
+    return strcmp(own, path) == 0
+               ? 0
+               : err_set(e, ERR_FORMAT, "the record does not match its etcd key; expected the key %s", own);
 }
 
 static int read_instance(struct record_reader *r, const struct record_header *h, char *parts, struct record *out,
@@ -136,11 +138,11 @@ static int read_instance(struct record_reader *r, const struct record_header *h,
     struct description_input in = h->in;
     in.lease_ms = (uint32_t)h->lease_ms;
     if (h->owner == NULL || !node_name_is_good(h->owner))
-        return err_set(e, ERR_FORMAT, "owner: the name of a node is expected");
+        return err_set(e, ERR_FORMAT, "invalid owner: expected a node name");
     if (h->in.address == NULL || h->in.port == NULL || h->lease_ms > UINT32_MAX)
         return err_set(e, ERR_FORMAT, "address, port or lease_ms is missing or too large");
     if (!find_state(h->state, &out->state))
-        return err_set(e, ERR_FORMAT, "state \"%.16s\": there is none of that name", h->state != NULL ? h->state : "");
+        return err_set(e, ERR_FORMAT, "unknown instance state \"%.16s\"", h->state != NULL ? h->state : "");
     out->is_draining = h->is_draining != 0;
     out->has_passed = h->has_passed != 0;
     out->owner = h->owner;
@@ -158,7 +160,7 @@ int record_read(struct record_reader *r, const char *path, const char *value, si
     char *parts;
     *out = (struct record){0};
     if (len > VALUE_MAX || memchr(value, '\0', len) != NULL)
-        return err_set(e, ERR_FORMAT, "text of at most %d bytes is expected", VALUE_MAX);
+        return err_set(e, ERR_FORMAT, "invalid record: expected text of at most %d bytes", VALUE_MAX);
     buf_reset(&r->text);
     buf_append(&r->text, value, len);
     char *text = (char *)buf_reserve(&r->text, 1);

@@ -77,8 +77,7 @@ void session_event(struct cluster *c, const struct etcd_kv *kv, uint64_t incarna
         s->key = is_delete ? 0 : kv->mod_revision;
         if (is_delete && s->is_taken) {
             if (!c->is_left)
-                cluster_log(c, LOG_LEVEL_WARN, "session_lost", c->options.node,
-                            "etcd has not heard of this node for too long");
+                cluster_log(c, LOG_LEVEL_WARN, "session_lost", c->options.node, "this node's etcd session expired");
             lose(s);
         }
         s->is_taken = s->is_taken && is_ours;

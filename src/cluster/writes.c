@@ -29,8 +29,8 @@
 #define LOOK_AT_MAX 1000         /* gathered ops, to find those of one batch */
 #define BATCH_BYTES (512 * 1024) /* of values, about: etcd takes requests of 1.5 MiB */
 
-static const char too_late[] = "etcd did not take the change in time";
-static const char unknown[] = "etcd did not answer in time: the change may have been made or not";
+static const char too_late[] = "timeout before etcd accepted the change";
+static const char unknown[] = "etcd request timed out; the change may or may not have been applied";
 
 /* ── on their way ── */
 
@@ -221,7 +221,7 @@ void batch_decided(struct cluster *c, uint64_t number)
     }
     give_up(c, b);
     if (is_lost)
-        copy_want(c, "a change was refused, and no event tells why");
+        copy_want(c, "etcd reported a write conflict, but the watch did not deliver the conflicting change");
 }
 
 static void batch_done(void *arg, int code, const char *why, const struct etcd_txn_result *result)

@@ -102,9 +102,10 @@ static const struct config_section *section_find(const struct config_schema *sch
 static int section_name_check(const struct config_section *s, const char *name, struct err *e)
 {
     if (s->check_name == NULL && name[0] != '\0')
-        return err_set(e, ERR_BADARG, "[%s] takes no name, \"%.40s\" is too much", s->name, name);
+        return err_set(e, ERR_BADARG, "section [%s] does not take a name; remove \"%.40s\"", s->name, name);
     if (s->sample_name != NULL && name[0] == '\0')
-        return err_set(e, ERR_BADARG, "[%s] needs a name, as [%s %s]", s->name, s->name, s->sample_name);
+        return err_set(e, ERR_BADARG, "section [%s] requires a name, for example [%s %s]", s->name, s->name,
+                       s->sample_name);
     return name[0] != '\0' ? s->check_name(name, e) : 0;
 }
 
@@ -161,7 +162,7 @@ static int unknown_key(const struct draft_section *s, const char *key, struct er
     for (size_t i = 0; i < s->draft->schema->n_sections; i++) {
         const struct config_section *other = s->draft->schema->sections[i];
         if (row_index(other, key) >= 0)
-            return err_set(e, ERR_BADARG, "unknown key \"%.40s\" in [%s]; it belongs into [%s]", key, s->section->name,
+            return err_set(e, ERR_BADARG, "unknown key \"%.40s\" in [%s]; it belongs in [%s]", key, s->section->name,
                            other->name);
     }
     return err_set(e, ERR_BADARG, "unknown key \"%.40s\" in [%s]", key, s->section->name);
@@ -175,7 +176,7 @@ static int setting_put(struct draft_section *s, const char *key, const char *val
         return unknown_key(s, key, e);
     struct setting *at = &s->settings[i];
     if (line != 0 && at->value != NULL)
-        return err_set(e, ERR_BADARG, "\"%s\" is there twice in [%s%s%s], first on line %u", key, s->section->name,
+        return err_set(e, ERR_BADARG, "duplicate key \"%s\" in [%s%s%s], first set on line %u", key, s->section->name,
                        s->name != NULL ? " " : "", s->name != NULL ? s->name : "", at->line);
     char *copy = strdup(value);
     if (copy == NULL)
@@ -199,12 +200,12 @@ static int heading_read(struct ini_input *r, const char *line, size_t len, struc
 {
     const char *close = memchr(line, ']', len);
     if (close == NULL)
-        return err_set(e, ERR_BADARG, "a section's heading ends with ], as [dns]");
+        return err_set(e, ERR_BADARG, "missing ] at the end of the section header");
     const char *rest = close + 1;
     while (rest < line + len && (*rest == ' ' || *rest == '\t'))
         rest++;
     if (rest < line + len && *rest != ';' && *rest != '#')
-        return err_set(e, ERR_BADARG, "only a comment may follow a section's heading");
+        return err_set(e, ERR_BADARG, "unexpected text after the section header");
     const char *begin = line + 1;
     while (begin < close && (*begin == ' ' || *begin == '\t'))
         begin++;
@@ -218,7 +219,7 @@ static int heading_read(struct ini_input *r, const char *line, size_t len, struc
 static int line_check(const char *line, size_t len, size_t most, struct err *e)
 {
     if (len > most)
-        return err_set(e, ERR_BADARG, "the line has %zu bytes, at most %zu are allowed", len, most);
+        return err_set(e, ERR_BADARG, "line too long: %zu bytes, at most %zu are allowed", len, most);
     for (size_t i = 0; i < len; i++)
         if (((unsigned char)line[i] < ' ' && line[i] != '\t') || line[i] == 0x7f)
             return err_set(e, ERR_BADARG, "byte %zu of the line is a control character", i + 1);
@@ -264,9 +265,9 @@ static int reader_key(void *arg, const char *inih_section, const char *key, cons
     if (r->rc != 0)
         return 0;
     if (key[0] == '\0')
-        rc = err_set(&why, ERR_BADARG, "a key is missing before the =");
+        rc = err_set(&why, ERR_BADARG, "missing key before the =");
     else if (r->section == NULL)
-        rc = err_set(&why, ERR_BADARG, "\"%.40s\" stands before the first section, as [dns]", key);
+        rc = err_set(&why, ERR_BADARG, "key \"%.40s\" must follow a section header, such as [dns]", key);
     else
         rc = setting_put(r->section, key, value, r->line, &why);
     reading_fail(r, rc, &why);
@@ -292,7 +293,8 @@ static int text_read(struct draft *d, const char *text, size_t len, struct err *
     if (line < 0)
         return ERR_NOMEM;
     if (line > 0)
-        return err_set(e, ERR_BADARG, "%s:%d: neither a [section] nor \"key = value\" nor a comment", d->label, line);
+        return err_set(e, ERR_BADARG, "%s:%d: syntax error: expected [section], \"key = value\" or a comment", d->label,
+                       line);
     return 0;
 }
 

@@ -35,7 +35,7 @@ int option_list(const struct option *row, const char *value, void *base, option_
         if (rc != 0)
             return rc;
         if (n == most)
-            return err_set(e, ERR_BADARG, "too many: this list holds at most %zu", most);
+            return err_set(e, ERR_BADARG, "too many list entries: at most %zu", most);
         rc = each(row, element, n, base, e);
         if (rc != 0)
             return rc;
@@ -78,10 +78,11 @@ static int unix_parse(const char *text, struct config_listen *out, struct err *e
 {
     const char *path = text + strlen("unix:");
     if (path[0] != '/')
-        return err_set(e, ERR_BADARG,
-                       "\"%.60s\" should be unix: and an absolute path, as unix:/run/rollcall/rollcall.sock", text);
+        return err_set(
+            e, ERR_BADARG,
+            "invalid Unix socket \"%.60s\": expected an absolute path, such as unix:/run/rollcall/rollcall.sock", text);
     if (strlen(path) >= sizeof(out->path))
-        return err_set(e, ERR_BADARG, "the path of a Unix socket has at most %zu bytes, \"%.60s...\" has %zu",
+        return err_set(e, ERR_BADARG, "a Unix socket path is limited to %zu bytes, but \"%.60s...\" has %zu",
                        sizeof(out->path) - 1, path, strlen(path));
     out->is_unix = true;
     strcpy(out->path, path);
@@ -93,7 +94,7 @@ int config_listen_parse(const char *text, struct config_listen *out, struct err 
     memset(out, 0, sizeof(*out));
     size_t len = strlen(text);
     if (len >= sizeof(out->text))
-        return err_set(e, ERR_BADARG, "\"%.60s...\" is too long for an address to listen on", text);
+        return err_set(e, ERR_BADARG, "listen address \"%.60s...\" is too long", text);
     memcpy(out->text, text, len + 1);
     if (strncmp(text, "unix:", 5) == 0)
         return unix_parse(text, out, e);
@@ -102,8 +103,9 @@ int config_listen_parse(const char *text, struct config_listen *out, struct err 
     const char *colon = strrchr(text, ':');
     bool has_brackets = text[0] == '[' && colon != NULL && colon > text && colon[-1] == ']';
     if (colon == NULL || option_port(colon + 1, &out->port) != 0)
-        return err_set(e, ERR_BADARG,
-                       "\"%.60s\" should be address:port, [v6]:port or unix:/path, with a port up to 65535", text);
+        return err_set(
+            e, ERR_BADARG,
+            "invalid address \"%.60s\": expected address:port, [v6]:port or unix:/path, with a port up to 65535", text);
     size_t host_len = (size_t)(colon - text);
     if (has_brackets) {
         memcpy(host, text + 1, host_len - 2);
@@ -116,9 +118,11 @@ int config_listen_parse(const char *text, struct config_listen *out, struct err 
     if (inet_pton(has_brackets ? AF_INET6 : AF_INET, host, out->address) == 1)
         return 0;
     if (!has_brackets && strchr(host, ':') != NULL)
-        return err_set(e, ERR_BADARG, "\"%.60s\": an IPv6 address goes in brackets, as [::1]:%u", text, out->port);
-    return err_set(e, ERR_BADARG, "\"%.40s\" is not an address; every address is 0.0.0.0:%u or [::]:%u", host,
-                   out->port, out->port);
+        return err_set(e, ERR_BADARG,
+                       "invalid address \"%.60s\": enclose an IPv6 address in brackets, such as [::1]:%u", text,
+                       out->port);
+    return err_set(e, ERR_BADARG, "invalid IP address \"%.40s\"; to listen on all addresses, use 0.0.0.0:%u or [::]:%u",
+                   host, out->port, out->port);
 }
 
 bool config_listen_is_local(const struct config_listen *l)
@@ -140,7 +144,7 @@ static int listen_each(const struct option *row, const char *element, size_t i, 
     int rc = config_listen_parse(element, &list[i], e);
     for (size_t k = 0; rc == 0 && k < i; k++)
         if (listen_is_same(&list[k], &list[i]))
-            rc = err_set(e, ERR_BADARG, "\"%.60s\" is there twice", element);
+            rc = err_set(e, ERR_BADARG, "\"%.60s\" is listed twice", element);
     return rc;
 }
 
@@ -171,13 +175,17 @@ int option_network(const char *text, struct config_network *out, struct err *e)
     uint16_t prefix = (uint16_t)bits;
     if (host_len >= sizeof(host) || inet_pton(out->is_v6 ? AF_INET6 : AF_INET, host, out->address) != 1 ||
         (slash != NULL && (option_port(slash + 1, &prefix) != 0 || prefix > bits)))
-        return err_set(e, ERR_BADARG, "\"%.60s\" should be an address or a network, as 10.0.0.0/8 or 2001:db8::/32",
-                       text);
+        return err_set(
+            e, ERR_BADARG,
+            "invalid network \"%.60s\": expected an address or a CIDR prefix, such as 10.0.0.0/8 or 2001:db8::/32",
+            text);
     out->prefix_len = (uint8_t)prefix;
     for (unsigned bit = prefix; bit < bits; bit++) {
         if (out->address[bit / 8] & (0x80 >> (bit % 8)))
-            return err_set(e, ERR_BADARG, "\"%.60s\" has bits set behind its /%u; a single address needs no prefix",
-                           text, prefix);
+            return err_set(
+                e, ERR_BADARG,
+                "invalid network \"%.60s\": host bits are set beyond /%u; omit the prefix length for a single address",
+                text, prefix);
     }
     return 0;
 }
@@ -222,9 +230,11 @@ static int domain_each(const struct option *row, const char *element, size_t i, 
     if (rc != 0)
         return rc;
     if (name->len == 1)
-        return err_set(e, ERR_BADARG, "\"%.40s\": the root cannot be served; name a domain, as service.local", element);
+        return err_set(e, ERR_BADARG,
+                       "invalid domain \"%.40s\": the root zone cannot be served; use a domain such as service.local",
+                       element);
     if (name->len > CONFIG_DOMAIN_MAX)
-        return err_set(e, ERR_BADARG, "\"%.40s...\" is too long: a domain has at most %d bytes", element,
+        return err_set(e, ERR_BADARG, "\"%.40s...\" is too long: a domain is limited to %d bytes", element,
                        CONFIG_DOMAIN_MAX);
     return 0;
 }
@@ -232,7 +242,7 @@ static int domain_each(const struct option *row, const char *element, size_t i, 
 static int domains_set(const struct option *row, const char *value, void *base, struct err *e)
 {
     if (value[0] == '\0' && row->value[0] != '\0')
-        return err_set(e, ERR_BADARG, "at least one domain is needed, as service.local");
+        return err_set(e, ERR_BADARG, "at least one domain is required, such as service.local");
     return option_list(row, value, base, domain_each, option_list_count(row, base), e);
 }
 
@@ -313,7 +323,8 @@ static int text_each(const struct option *row, const char *element, size_t i, vo
 {
     char **texts = option_field(row, base);
     if (element[0] == '\0' || strlen(element) > row->max)
-        return err_set(e, ERR_BADARG, "\"%.40s\" should have 1 to %llu bytes", element, (unsigned long long)row->max);
+        return err_set(e, ERR_BADARG, "invalid value \"%.40s\": expected 1 to %llu bytes", element,
+                       (unsigned long long)row->max);
     texts[i] = strdup(element);
     return texts[i] == NULL ? ERR_NOMEM : 0;
 }
@@ -333,7 +344,8 @@ static int address_each(const struct option *row, const char *element, size_t i,
     else if (inet_pton(AF_INET6, element, c->dns.ns_v6[c->dns.n_ns_v6]) == 1)
         c->dns.n_ns_v6++;
     else
-        return err_set(e, ERR_BADARG, "\"%.60s\" should be an IPv4 or IPv6 address without a port", element);
+        return err_set(e, ERR_BADARG, "invalid address \"%.60s\": expected an IPv4 or IPv6 address without a port",
+                       element);
     return 0;
 }
 
@@ -389,7 +401,7 @@ static int cluster_each(const struct option *row, const char *element, size_t i,
 {
     struct config_clusters *c = option_field(row, base);
     if (i == FAILOVER_MAX)
-        return err_set(e, ERR_BADARG, "too many: at most %d clusters are asked", FAILOVER_MAX);
+        return err_set(e, ERR_BADARG, "too many failover clusters: at most %d", FAILOVER_MAX);
     return option_domain_parse(element, &c->domains[i], e);
 }
 

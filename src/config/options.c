@@ -24,7 +24,7 @@ static int cpu_add(struct config *c, unsigned cpu, struct err *e)
 {
     for (size_t k = 0; k < c->server.n_cpus; k++)
         if (c->server.cpus[k] == cpu)
-            return err_set(e, ERR_BADARG, "processor %u is named twice", cpu);
+            return err_set(e, ERR_BADARG, "CPU %u is listed twice", cpu);
     c->server.cpus[c->server.n_cpus++] = (uint16_t)cpu;
     return 0;
 }
@@ -35,7 +35,8 @@ static int cpus_each(const struct option *row, const char *element, size_t i, vo
     const char *high_text = element[low_len] == '-' ? element + low_len + 1 : element;
     unsigned low, high;
     if (cpu_parse(element, low_len, &low) != 0 || cpu_parse(high_text, strlen(high_text), &high) != 0 || low > high)
-        return err_set(e, ERR_BADARG, "\"%.40s\" should be no, a processor or a range of them, as 0,2-5, up to %d",
+        return err_set(e, ERR_BADARG,
+                       "invalid value \"%.40s\": expected no, or CPU numbers and ranges (such as 0,2-5) up to %d",
                        element, CONFIG_CPUS_MAX - 1);
     for (unsigned cpu = low; cpu <= high; cpu++) {
         int rc = cpu_add(base, cpu, e);
@@ -109,7 +110,7 @@ static int verify_registry_listen(const struct draft_section *s, const struct co
             const struct config_listen *dns = &c->dns.listen[k];
             if (!l->is_unix && l->port != 0 && l->port == dns->port && l->is_v6 == dns->is_v6 &&
                 memcmp(l->address, dns->address, sizeof(l->address)) == 0)
-                return draft_error(s, "listen", e, "%.120s is an address of [dns] listen", l->text);
+                return draft_error(s, "listen", e, "%.120s is already used by [dns] listen", l->text);
         }
     }
     return 0;
@@ -122,9 +123,9 @@ static int registry_finish(const struct draft_section *s, struct config *c, stru
     duration_format(o->lease_min_ms, low);
     duration_format(o->lease_max_ms, high);
     if (o->lease_min_ms > o->lease_max_ms)
-        return draft_error(s, "lease_min", e, "%s is more than lease_max, which is %s", low, high);
+        return draft_error(s, "lease_min", e, "%s exceeds lease_max, which is %s", low, high);
     if (o->lease_default_ms < o->lease_min_ms || o->lease_default_ms > o->lease_max_ms)
-        return draft_error(s, "lease_default", e, "is outside lease_min and lease_max, %s to %s", low, high);
+        return draft_error(s, "lease_default", e, "must be between lease_min and lease_max (%s to %s)", low, high);
     c->registry.options.expiry_slice = EXPIRY_SLICE;
     return verify_registry_listen(s, c, e);
 }
@@ -198,7 +199,7 @@ const struct config_section registry_section = {"registry", OPTIONS(registry_opt
 
 static int script_check_name(const char *name, struct err *e)
 {
-    return option_name_check(name, CHECK_SCRIPT_NAME_MAX, "a script's", e);
+    return option_name_check(name, CHECK_SCRIPT_NAME_MAX, "a script", e);
 }
 
 static int script_init(const struct draft_section *s, struct config *c, struct err *e)
@@ -213,11 +214,12 @@ static int script_finish(const struct draft_section *s, struct config *c, struct
     const struct config_script *script = s->values;
     const char *user = c->server.user;
     if (script->command == NULL)
-        return draft_error(s, NULL, e, "a script needs a command, as command = /usr/lib/rollcall/check-disk /srv");
+        return draft_error(s, NULL, e, "missing script command, such as command = /usr/lib/rollcall/check-disk /srv");
     if (user == NULL || script->user == NULL || strcmp(script->user, user) == 0 || strcmp(user, "root") == 0)
         return 0;
     return draft_error(
-        s, "user", e, "a server that runs as [server] user %.60s cannot run scripts as %.60s; leave one of the two out",
+        s, "user", e,
+        "a server that runs as [server] user %.60s cannot run scripts as %.60s; remove one of the two user options",
         user, script->user);
 }
 

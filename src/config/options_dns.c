@@ -26,8 +26,8 @@ static int verify_domains(const struct draft_section *s, const struct config *c,
                 continue;
             char inner[DNS_NAME_TEXT_MAX], outer[DNS_NAME_TEXT_MAX];
             return draft_error(s, "domain", e,
-                               a.len == b.len ? "%.100s is there twice"
-                                              : "%.100s lies inside %.100s; domains may not be nested",
+                               a.len == b.len ? "%.100s is listed twice"
+                                              : "%.100s is a subdomain of %.100s; domains may not be nested",
                                dns_name_text(a.wire, inner), dns_name_text(b.wire, outer));
         }
     }
@@ -36,7 +36,9 @@ static int verify_domains(const struct draft_section *s, const struct config *c,
 
 static int verify_ttl(const struct draft_section *s, const struct config *c, uint32_t ttl_s, struct err *e)
 {
-    return ttl_s < c->dns.ttl_min_s ? draft_error(s, "ttl", e, "is below ttl_min, which is %us", c->dns.ttl_min_s) : 0;
+    return ttl_s < c->dns.ttl_min_s
+               ? draft_error(s, "ttl", e, "must be at least ttl_min, which is %us", c->dns.ttl_min_s)
+               : 0;
 }
 
 /* Checks that the region which `key` refers to has a section. `name` is folded. */
@@ -65,16 +67,16 @@ static int dns_finish(const struct draft_section *s, struct config *c, struct er
         return rc;
     for (size_t i = c->dns.n_domains; i < CONFIG_LIST_MAX; i++) {
         if (c->dns.zone_files[i] != NULL)
-            return draft_error(
-                s, "zone_file", e,
-                "%.120s is file %zu of the list, but domain lists %zu: the first file belongs to the first domain",
-                c->dns.zone_files[i], i + 1, c->dns.n_domains);
+            return draft_error(s, "zone_file", e,
+                               "%.120s is zone file %zu, but the domain option lists only %zu; zone files are matched "
+                               "to domains by position",
+                               c->dns.zone_files[i], i + 1, c->dns.n_domains);
     }
     if (c->dns.n_listen == 0)
-        return draft_error(s, "listen", e, "at least one address is needed, as 127.0.0.1:53");
+        return draft_error(s, "listen", e, "at least one address is required, such as 127.0.0.1:53");
     for (size_t i = 0; i < c->dns.n_listen; i++) {
         if (c->dns.listen[i].is_unix)
-            return draft_error(s, "listen", e, "%.120s is for the protocol only: DNS needs address:port",
+            return draft_error(s, "listen", e, "cannot serve DNS on the Unix socket %.120s: expected address:port",
                                c->dns.listen[i].text);
     }
     rc = verify_ttl(s, c, c->dns.policy.ttl_s, e);
@@ -210,7 +212,7 @@ static int service_finish(const struct draft_section *s, struct config *c, struc
     struct config_service *service = s->values;
     const struct check_spec *check = service->policy.check = service->check;
     if (check != NULL && check->type == CHECK_SCRIPT && !has_script(c, check->script))
-        return draft_error(s, "check", e, "there is no section [script %s] that says what it runs", check->script);
+        return draft_error(s, "check", e, "the check refers to [script %s], which is not configured", check->script);
     return verify_ttl(s, c, service->policy.ttl_s, e);
 }
 
@@ -257,7 +259,7 @@ const struct config_section service_section = {"service",
 static int region_init(const struct draft_section *s, struct config *c, struct err *e)
 {
     if (c->n_regions == CONFIG_REGIONS_MAX)
-        return draft_error(s, NULL, e, "there are too many regions: at most %d", CONFIG_REGIONS_MAX);
+        return draft_error(s, NULL, e, "too many regions: at most %d", CONFIG_REGIONS_MAX);
     c->regions = config_values(c, s->section)->items;
     label_fold(s->name, c->regions[c->n_regions++].name);
     return 0;
@@ -273,7 +275,7 @@ static int region_finish(const struct draft_section *s, struct config *c, struct
         for (const struct config_region *other = c->regions; other < r; other++)
             for (size_t k = 0; k < other->n_subnets; k++)
                 if (memcmp(&other->subnets[k], &r->subnets[i], sizeof(r->subnets[i])) == 0)
-                    return draft_error(s, "subnets", e, "network %zu of the list belongs to [region %s] already", i + 1,
+                    return draft_error(s, "subnets", e, "network %zu of the list already belongs to [region %s]", i + 1,
                                        other->name);
     return rc;
 }

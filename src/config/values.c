@@ -57,7 +57,8 @@ char *option_bounds(const struct option *row, char out[OPTION_BOUNDS_MAX])
 static int out_of_bounds(const struct option *row, const char *value, const char *what, struct err *e)
 {
     char bounds[OPTION_BOUNDS_MAX];
-    return err_set(e, ERR_BADARG, "\"%.40s\" should be %s from %s", value, what, option_bounds(row, bounds));
+    return err_set(e, ERR_BADARG, "invalid value \"%.40s\": expected %s from %s", value, what,
+                   option_bounds(row, bounds));
 }
 
 /* ── numbers ── */
@@ -166,7 +167,7 @@ int option_word_index(const struct option *row, const char *value, unsigned *out
         }
     }
     char bounds[OPTION_BOUNDS_MAX];
-    return err_set(e, ERR_BADARG, "\"%.40s\" should be one of %s", value, option_bounds(row, bounds));
+    return err_set(e, ERR_BADARG, "invalid value \"%.40s\": expected one of %s", value, option_bounds(row, bounds));
 }
 
 static int yesno_set(const struct option *row, const char *value, void *base, struct err *e)
@@ -178,7 +179,7 @@ static int yesno_set(const struct option *row, const char *value, void *base, st
             return 0;
         }
     }
-    return err_set(e, ERR_BADARG, "\"%.40s\" should be yes or no", value);
+    return err_set(e, ERR_BADARG, "invalid value \"%.40s\": expected yes or no", value);
 }
 
 static int switch_set(const struct option *row, const char *value, void *base, struct err *e)
@@ -207,7 +208,8 @@ int option_name_check(const char *name, size_t max, const char *kind, struct err
     size_t len = strspn(name, NAME_CHARS);
     if (name[len] == '\0' && len <= max)
         return 0;
-    return err_set(e, ERR_BADARG, "\"%.70s\" should be %s name: 1 to %zu letters, digits, '-', '_' and '.'", name, kind,
+    return err_set(e, ERR_BADARG,
+                   "invalid name \"%.70s\": expected %s name of 1 to %zu letters, digits, '-', '_' and '.'", name, kind,
                    max);
 }
 
@@ -228,7 +230,7 @@ static int text_set(const struct option *row, const char *value, void *base, str
 static int path_set(const struct option *row, const char *value, void *base, struct err *e)
 {
     if (value[0] != '\0' && value[0] != '/')
-        return err_set(e, ERR_BADARG, "\"%.40s\" should be an absolute path, one that begins with /", value);
+        return err_set(e, ERR_BADARG, "invalid path \"%.40s\": expected an absolute path", value);
     return text_set(row, value, base, e);
 }
 

@@ -234,8 +234,7 @@ static void doubt(struct effect *reply)
     if (reply->u.reply.code != 0)
         return;
     reply->u.reply.code = ERR_UNAVAILABLE;
-    reply->u.reply.text =
-        "this node stood still for a while, so it can promise nothing: this may have been done; try again";
+    reply->u.reply.text = "this node stalled; the request may or may not have been applied; try again";
 }
 
 /* Publishes, then gives the replies that were there when it began. A hook may feed events: what they add waits. */

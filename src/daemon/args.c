@@ -38,31 +38,32 @@ enum {
 
 static const struct row rows[ROWS] = {
     [ROW_CONFIG] = {"config", 'c', "FILE", NULL,
-                    "read this configuration (default: " ROLLCALL_CONFIG ", if it is there)"},
-    [ROW_TEST] = {"test", 't', NULL, NULL, "check the configuration and all files that it names, then exit"},
-    [ROW_DEV] =
-        {"dev", 0, NULL, NULL,
-         "try it: in memory, on loopback, DNS 127.0.0.1:5300, protocol 127.0.0.1:5380, HTTP 127.0.0.1:8500, verbose"},
-    [ROW_DNS] = {"dns", 0, "ADDRESS:PORT", "dns.listen", "answer DNS there; several with commas"},
-    [ROW_REGISTRY] = {"registry", 0, "ADDRESS:PORT", "registry.listen", "speak the rollcall protocol there"},
-    [ROW_HTTP] = {"http", 0, "ADDRESS:PORT", "http.listen", "speak HTTP there"},
-    [ROW_OPTION] = {"option", 'o', "SECTION.KEY=VALUE", NULL, "any configuration key, over the file's value"},
+                    "read this configuration file (default: " ROLLCALL_CONFIG ", if it exists)"},
+    [ROW_TEST] = {"test", 't', NULL, NULL, "validate the configuration and the files it refers to, then exit"},
+    [ROW_DEV] = {"dev", 0, NULL, NULL,
+                 "development mode: in-memory store, verbose log, DNS 127.0.0.1:5300, protocol 127.0.0.1:5380, HTTP "
+                 "127.0.0.1:8500"},
+    [ROW_DNS] = {"dns", 0, "ADDRESS:PORT", "dns.listen", "listen for DNS queries on these comma-separated addresses"},
+    [ROW_REGISTRY] = {"registry", 0, "ADDRESS:PORT", "registry.listen",
+                      "listen for the rollcall protocol on these addresses"},
+    [ROW_HTTP] = {"http", 0, "ADDRESS:PORT", "http.listen", "listen for HTTP on these addresses"},
+    [ROW_OPTION] = {"option", 'o', "SECTION.KEY=VALUE", NULL, "override an option of the configuration file"},
     [ROW_REPLACE] = {"replace", 0, NULL, NULL,
-                     "take the place of the running server, with its sockets and all that is registered"},
+                     "graceful upgrade: take over the running server's sockets and registrations"},
     [ROW_BACKGROUND] = {"background", 0, NULL, NULL,
-                        "return as soon as the server is ready; it goes on in the background"},
+                        "run in the background; the command returns when the server is ready"},
     [ROW_READY_FD] = {"ready-fd", 0, "N", NULL,
-                      "when ready, write one line of JSON with the addresses to this descriptor"},
+                      "when ready, write the listen addresses to this file descriptor as a JSON line"},
     [ROW_VERSION] = {"version", 0, NULL, NULL, "print the version"},
-    [ROW_HELP] = {"help", 'h', NULL, NULL, "print this"},
+    [ROW_HELP] = {"help", 'h', NULL, NULL, "print this help"},
 };
 
 #define LETTERLESS 256 /* getopt_long's value of row i is LETTERLESS + i, letter or not */
 
 void options_help(FILE *to)
 {
-    fprintf(to, "usage: rollcalld [OPTION]...\n\nA service discovery server: services register, anybody finds them by "
-                "DNS.\n\n");
+    fprintf(to, "usage: rollcalld [OPTION]...\n\nA service discovery server: services register, and clients find them "
+                "through DNS.\n\n");
     for (size_t i = 0; i < ROWS; i++) {
         char left[48], letter[5] = "    ";
         if (rows[i].letter != 0)
@@ -80,9 +81,10 @@ static int add_override(struct options *o, const char *key, size_t key_len, cons
     size_t n = o->source.n_overrides;
     const char *dot = memrchr(key, '.', key_len);
     if (dot == NULL || dot == key || dot + 1 == key + key_len)
-        return err_set(e, ERR_BADARG, "-o \"%s\": must be SECTION.KEY=VALUE, as in -o dns.ttl=10s", key);
+        return err_set(e, ERR_BADARG, "invalid -o \"%s\": expected SECTION.KEY=VALUE, such as -o dns.ttl=10s", key);
     if (n == OPTIONS_OVERRIDES_MAX)
-        return err_set(e, ERR_BADARG, "more than %d options; use a file", OPTIONS_OVERRIDES_MAX);
+        return err_set(e, ERR_BADARG, "more than %d options on the command line; use a configuration file",
+                       OPTIONS_OVERRIDES_MAX);
     char *text = strndup(key, key_len);
     if (text == NULL)
         return err_set(e, ERR_NOMEM, "%s", err_meaning(ERR_NOMEM));
@@ -99,7 +101,8 @@ static int set_ready_fd(struct options *o, const char *text, struct err *e)
     errno = 0;
     long fd = strtol(text, &end, 10);
     if (errno != 0 || *end != '\0' || end == text || fd < 1 || fd > INT_MAX)
-        return err_set(e, ERR_BADARG, "--ready-fd \"%s\": must be the number of an open descriptor", text);
+        return err_set(e, ERR_BADARG, "invalid --ready-fd \"%s\": expected the number of an open file descriptor",
+                       text);
     o->ready_fd = (int)fd;
     return 0;
 }
@@ -121,7 +124,7 @@ static int take(struct options *o, size_t row, const char *arg, struct err *e)
     case ROW_OPTION:
         eq = strchr(arg, '=');
         if (eq == NULL)
-            return err_set(e, ERR_BADARG, "-o \"%s\": must be SECTION.KEY=VALUE, as in -o dns.ttl=10s", arg);
+            return err_set(e, ERR_BADARG, "invalid -o \"%s\": expected SECTION.KEY=VALUE, such as -o dns.ttl=10s", arg);
         return add_override(o, arg, (size_t)(eq - arg), eq + 1, e);
     case ROW_REPLACE:
         o->replaces = true;
@@ -178,14 +181,14 @@ int options_parse(int argc, char **argv, struct options *out, struct err *e)
         size_t row = row_of(value);
         if (row == ROWS) {
             return err_set(e, ERR_BADARG, "%s: %s", argv[optind - 1],
-                           value == ':' ? "needs a value" : "no such option; --help lists them");
+                           value == ':' ? "needs a value" : "unknown option; see --help");
         }
         int rc = take(out, row, optarg, e);
         if (rc != 0)
             return rc;
     }
     if (optind < argc)
-        return err_set(e, ERR_BADARG, "unexpected \"%s\"; --help lists the options", argv[optind]);
+        return err_set(e, ERR_BADARG, "unexpected argument \"%s\"; see --help", argv[optind]);
     return 0;
 }
 

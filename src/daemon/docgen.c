@@ -52,7 +52,7 @@ static const struct part {
 static int write_text(struct buf *text)
 {
     if (text->failed || fwrite(text->data, 1, text->len, stdout) != text->len || fflush(stdout) != 0) {
-        fprintf(stderr, "docgen: cannot write\n");
+        fprintf(stderr, "docgen: cannot write to standard output\n");
         return 1;
     }
     return 0;

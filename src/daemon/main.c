@@ -79,7 +79,7 @@ static int test_or_run(struct options *o)
         return EXIT_FAILURE;
     }
     if (is_test) {
-        printf("rollcalld: %s is good\n", o->source.path != NULL ? o->source.path : "the built-in configuration");
+        printf("rollcalld: %s is valid\n", o->source.path != NULL ? o->source.path : "the built-in configuration");
         inputs_free(in);
         return EXIT_SUCCESS;
     }

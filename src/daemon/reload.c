@@ -164,8 +164,8 @@ int server_apply(struct server *s, const struct inputs *in, struct err *e)
 {
     if (s->runs_no_programs && server_runs_programs(in->config)) {
         return err_set(e, ERR_BADARG,
-                       "the first [script NAME], or [notify NAME] with a program, needs a restart: the sandbox of a "
-                       "server without them runs no program");
+                       "adding the first [script NAME], or [notify NAME] with a command, requires a restart: the "
+                       "current sandbox does not allow running programs");
     }
     int rc = modules_configure(&s->modules, in->config, e);
     if (rc != 0)
@@ -183,7 +183,7 @@ static int read_and_apply(struct server *s, struct err *e)
 {
     struct inputs *next;
     if (publish_behind_since_ms(s->env.publisher) != 0) /* a whole world more that could not be freed */
-        return err_set(e, ERR_UNAVAILABLE, "the answers are behind: a worker thread stands still");
+        return err_set(e, ERR_UNAVAILABLE, "cannot publish DNS changes: a worker thread is stalled");
     struct buf fixed;
     int rc = inputs_load(&s->source, &next, e);
     if (rc != 0)

@@ -226,7 +226,7 @@ int server_store_save(struct server *s, char **path, struct err *e)
             rc = save_all(s, store);
         store_sqlite.close(store);
         if (rc != 0)
-            err_set(e, rc, "what is registered could not be written to %s", *path);
+            err_set(e, rc, "cannot write the registrations to %s", *path);
     }
     return rc;
 }

@@ -137,6 +137,6 @@ int cookie_secrets_parse(const char *text, struct cookie_secrets *out, struct er
     }
     if (out->n == 0 || text == NULL || *text != '\0')
         return err_set(e, ERR_BADARG,
-                       "one or two lines of 32 hexadecimal digits are needed, as openssl rand -hex 16 writes them");
+                       "expected one or two lines of 32 hexadecimal digits; generate one with openssl rand -hex 16");
     return 0;
 }

@@ -44,16 +44,18 @@ static int parse_label(const char *text, const char **at, uint8_t wire[1 + DNS_L
         bool is_escaped = **at == '\\';
         int c = next_byte(at);
         if (c < 0)
-            return err_set(e, ERR_BADARG, "name '%.120s': an escape is \\DDD (000 to 255) or \\ before a character",
+            return err_set(e, ERR_BADARG,
+                           "invalid name '%.120s': an escape must be \\DDD (000 to 255) or \\ before a character",
                            text);
         if (!is_escaped && (c <= ' ' || c == 0x7f))
-            return err_set(e, ERR_BADARG, "name '%.120s': blanks and control characters are written \\DDD", text);
+            return err_set(e, ERR_BADARG,
+                           "invalid name '%.120s': spaces and control characters must be escaped as \\DDD", text);
         if (len == DNS_LABEL_MAX)
-            return err_set(e, ERR_BADARG, "name '%.120s': a label has at most 63 bytes", text);
+            return err_set(e, ERR_BADARG, "invalid name '%.120s': a label exceeds 63 bytes", text);
         wire[1 + len++] = (uint8_t)c;
     }
     if (len == 0)
-        return err_set(e, ERR_BADARG, "name '%.120s': there is an empty label", text);
+        return err_set(e, ERR_BADARG, "invalid name '%.120s': empty label", text);
     wire[0] = (uint8_t)len;
     if (**at == '.')
         (*at)++;
@@ -65,7 +67,7 @@ int dns_name_parse(const char *text, struct dns_name *out, struct err *e)
     struct dns_name name;
     size_t len = 0;
     if (*text == '\0')
-        return err_set(e, ERR_BADARG, "the name is empty; the root is '.'");
+        return err_set(e, ERR_BADARG, "the name is empty; use '.' for the root");
     const char *at = strcmp(text, ".") == 0 ? text + 1 : text;
     while (*at != '\0') {
         uint8_t label[1 + DNS_LABEL_MAX];
@@ -73,8 +75,7 @@ int dns_name_parse(const char *text, struct dns_name *out, struct err *e)
         if (rc != 0)
             return rc;
         if (len + 1 + label[0] + 1 > DNS_NAME_MAX)
-            return err_set(e, ERR_BADARG, "name '%.120s': a name has at most 255 bytes, the length bytes included",
-                           text);
+            return err_set(e, ERR_BADARG, "invalid name '%.120s': exceeds 255 bytes in wire format", text);
         memcpy(name.wire + len, label, 1 + (size_t)label[0]);
         len += 1 + (size_t)label[0];
     }

@@ -65,9 +65,9 @@ static int read_name(const struct zone_parser *l, const struct zone_word *w, str
         return 0;
     }
     if (w->len >= sizeof(text))
-        return REFUSE(l, "a name has at most 255 bytes");
+        return REFUSE(l, "the name exceeds 255 bytes");
     if (w->at[0] == '"')
-        return REFUSE(l, "names are written without quotes: %.*s", SHOWN(w));
+        return REFUSE(l, "a domain name must not be quoted: %.*s", SHOWN(w));
     memcpy(text, w->at, w->len);
     text[w->len] = '\0';
     if (dns_name_parse(text, out, &why) != 0)
@@ -76,7 +76,7 @@ static int read_name(const struct zone_parser *l, const struct zone_word *w, str
         return 0;
     size_t head = (size_t)out->len - 1;
     if (head + l->origin.len > DNS_NAME_MAX)
-        return REFUSE(l, "name '%.*s' with its origin is over 255 bytes", SHOWN(w));
+        return REFUSE(l, "name '%.*s' with its origin exceeds 255 bytes", SHOWN(w));
     memcpy(out->wire + head, l->origin.wire, l->origin.len);
     out->len = (uint8_t)(head + l->origin.len);
     return 0;
@@ -92,12 +92,12 @@ static int read_type(const struct zone_parser *l, const struct zone_word *w, uin
         memcpy(text, w->at, w->len);
     struct zone_word digits = {w->at + 4, w->len > 4 ? w->len - 4 : 0};
     if (strncasecmp(text, "TYPE", 4) == 0 && zone_word_number(&digits, UINT16_MAX, &number) != 0)
-        return REFUSE(l, "'%.*s' is no type; TYPE0 to TYPE65535", SHOWN(w));
+        return REFUSE(l, "invalid record type '%.*s': expected TYPE0 to TYPE65535", SHOWN(w));
     *type = digits.len > 0 && number != 0 ? (uint16_t)number : (uint16_t)ldns_get_rr_type_by_name(text);
     if (*type == 0)
-        return REFUSE(l, "'%.*s' is no record type; a record is: [name] [TTL] [IN] TYPE data", SHOWN(w));
+        return REFUSE(l, "unknown record type '%.*s'; the syntax is: [name] [TTL] [IN] TYPE data", SHOWN(w));
     if (zone_type_is_meta(*type))
-        return REFUSE(l, "'%.*s' is a type of questions, not of data", SHOWN(w));
+        return REFUSE(l, "type '%.*s' is only valid in queries, not in zone data", SHOWN(w));
     const struct zone_type *row = zone_type_find(*type);
     return row != NULL && row->refused != NULL ? REFUSE(l, "%s", row->refused) : 0;
 }
@@ -124,11 +124,12 @@ static int check_fields(const struct zone_parser *l, const ldns_rr_descriptor *d
             break;
         case LDNS_RDF_TYPE_PERIOD:
             if (zone_word_ttl(&w, &period_s) != 0)
-                return REFUSE(l, "'%.*s' is no time; 0 to 2147483647 seconds, or 1h30m", SHOWN(&w));
+                return REFUSE(l, "invalid time '%.*s': expected 0 to 2147483647 seconds, or a duration such as 1h30m",
+                              SHOWN(&w));
             break;
         case LDNS_RDF_TYPE_DNAME:
             if (w.at[0] == '"')
-                return REFUSE(l, "names are written without quotes: %.*s", SHOWN(&w));
+                return REFUSE(l, "a domain name must not be quoted: %.*s", SHOWN(&w));
             break;
         case LDNS_RDF_TYPE_STR:
         case LDNS_RDF_TYPE_TAG:
@@ -141,7 +142,7 @@ static int check_fields(const struct zone_parser *l, const ldns_rr_descriptor *d
             return 0; /* may take several words */
         }
         if (max != 0 && zone_word_number(&w, max, &number) != 0)
-            return REFUSE(l, "'%.*s' is no number from 0 to %llu", SHOWN(&w), (unsigned long long)max);
+            return REFUSE(l, "invalid number '%.*s': expected 0 to %llu", SHOWN(&w), (unsigned long long)max);
     }
     return 0;
 }
@@ -153,7 +154,7 @@ static int read_generic(const struct zone_parser *l, const char *data, struct bu
     struct zone_word w;
     uint64_t len;
     if (!zone_word_next(&data, &w) || zone_word_number(&w, RDATA_MAX, &len) != 0)
-        return REFUSE(l, "after \\# comes the number of bytes, 0 to 65535");
+        return REFUSE(l, "\\# must be followed by the RDATA length, 0 to 65535");
     unsigned byte = 1; /* a marker bit, then the digits of the byte that is not complete */
     for (; *data != '\0'; data++) {
         static const char hex[] = "0123456789abcdef";
@@ -161,7 +162,7 @@ static int read_generic(const struct zone_parser *l, const char *data, struct bu
         if (*data == ' ')
             continue;
         if (digit == NULL)
-            return REFUSE(l, "'%c' is no hexadecimal digit", *data);
+            return REFUSE(l, "invalid hexadecimal digit '%c'", *data);
         byte = byte << 4 | (unsigned)(digit - hex);
         if (byte > 0xff) {
             buf_putc(rdata, (char)byte);
@@ -169,7 +170,7 @@ static int read_generic(const struct zone_parser *l, const char *data, struct bu
         }
     }
     if (!rdata->failed && (rdata->len != len || byte != 1))
-        return REFUSE(l, "\\# announces %llu bytes, the data has %zu%s", (unsigned long long)len, rdata->len,
+        return REFUSE(l, "\\# declares %llu bytes, but the data has %zu%s", (unsigned long long)len, rdata->len,
                       byte != 1 ? " and a half" : "");
     return 0;
 }
@@ -182,8 +183,8 @@ static int refuse_data(const struct zone_parser *l, uint16_t type, const char *w
     const ldns_rr_descriptor *d = ldns_rr_descript(type);
     const char *shown = d->_name != NULL ? d->_name : name;
     if (row != NULL)
-        return REFUSE(l, "the data of %s is wrong (%s); right would be: %s", shown, why, row->example);
-    return REFUSE(l, "the data of %s is wrong: %s", shown, why);
+        return REFUSE(l, "invalid %s record data (%s); example: %s", shown, why, row->example);
+    return REFUSE(l, "invalid %s record data: %s", shown, why);
 }
 
 /* The text of a record whose data ldns shall read. Its owner, TTL and class do not matter. */
@@ -233,15 +234,16 @@ static int check_place(const struct zone_parser *l, uint16_t type)
     dns_name_fold_exact(&owner);
     dns_name_text(l->owner.wire, text);
     if (!dns_name_is_under(&owner, &l->apex))
-        return REFUSE(l, "'%.80s' is outside '%.80s'; a name without a final dot is relative", text,
+        return REFUSE(l, "'%.80s' is outside the zone '%.80s'; omit the final dot for a relative name", text,
                       dns_name_text(l->apex.wire, apex));
     if (owner.wire[0] == 1 && owner.wire[1] == '*')
-        return REFUSE(l, "wildcards are not served; write the names out: '%.80s'", text);
+        return REFUSE(l, "wildcards are not supported; list each name instead of '%.80s'", text);
     bool is_apex = dns_name_is_equal(&owner, &l->apex);
     if (type == DNS_NS && !is_apex)
-        return REFUSE(l, "NS below the apex would delegate '%.80s'; all names of a domain are answered here", text);
+        return REFUSE(l, "cannot delegate '%.80s': NS records are only supported at the zone apex", text);
     if (type == DNS_SOA && !is_apex)
-        return REFUSE(l, "the SOA belongs to '%.80s', not to '%.80s'", dns_name_text(l->apex.wire, apex), text);
+        return REFUSE(l, "the SOA record must be at the apex '%.80s', not at '%.80s'",
+                      dns_name_text(l->apex.wire, apex), text);
     return 0;
 }
 
@@ -262,17 +264,18 @@ static int read_head(const struct zone_parser *l, const char **at, uint32_t *ttl
     while (zone_word_next(at, &w)) {
         if (!has_class && is_class(&w)) {
             if (!zone_word_is(&w, "IN") && !zone_word_is(&w, "CLASS1"))
-                return REFUSE(l, "class %.*s is not served; only IN", SHOWN(&w));
+                return REFUSE(l, "class %.*s is not supported; use IN", SHOWN(&w));
             has_class = true;
         } else if (!has_ttl && w.at[0] >= '0' && w.at[0] <= '9') {
             if (zone_word_ttl(&w, ttl_s) != 0)
-                return REFUSE(l, "'%.*s' is no TTL; 0 to 2147483647 seconds, or 1h30m", SHOWN(&w));
+                return REFUSE(l, "invalid TTL '%.*s': expected 0 to 2147483647 seconds, or a duration such as 1h30m",
+                              SHOWN(&w));
             has_ttl = true;
         } else {
             return read_type(l, &w, type);
         }
     }
-    return REFUSE(l, "the record has no type; a record is: [name] [TTL] [IN] TYPE data");
+    return REFUSE(l, "missing record type; the syntax is: [name] [TTL] [IN] TYPE data");
 }
 
 static int read_record(struct zone_parser *l, const char *text)
@@ -286,7 +289,7 @@ static int read_record(struct zone_parser *l, const char *text)
             return rc;
         l->has_owner = true;
     } else if (!l->has_owner) {
-        return REFUSE(l, "the first record needs a name ('@' is the domain itself)");
+        return REFUSE(l, "the first record needs an owner name ('@' is the zone apex)");
     }
 
     struct zone_record record = {.owner = l->owner, .ttl_s = l->ttl_s, .line = l->line};
@@ -303,7 +306,7 @@ static int read_record(struct zone_parser *l, const char *text)
         rc = rdata.len == RDATA_MAX ? refuse_data(l, record.type, "over 65535 bytes") : no_memory(l);
     const uint8_t *wire = (const uint8_t *)buf_cstr(&rdata);
     if (rc == 0 && !zone_type_is_sound(record.type, wire, rdata.len))
-        rc = refuse_data(l, record.type, "lengths that do not fit, or a key twice");
+        rc = refuse_data(l, record.type, "inconsistent lengths or a duplicate key");
     record.len = (uint16_t)rdata.len;
     if (rc == 0 && zone_records_add(&l->records, &record, wire) != 0)
         rc = no_memory(l);
@@ -318,12 +321,12 @@ static int read_directive(struct zone_parser *l, const char *at)
     if (zone_word_is(&name, "$INCLUDE"))
         return REFUSE(l, "$INCLUDE is not supported; put the records into this file");
     if (zone_word_is(&name, "$GENERATE"))
-        return REFUSE(l, "$GENERATE is not supported; write the records out");
+        return REFUSE(l, "$GENERATE is not supported; list each record");
     bool is_ttl = zone_word_is(&name, "$TTL");
     if (!is_ttl && !zone_word_is(&name, "$ORIGIN"))
-        return REFUSE(l, "%.*s is unknown; there are $TTL and $ORIGIN", SHOWN(&name));
+        return REFUSE(l, "unknown directive %.*s; only $TTL and $ORIGIN are supported", SHOWN(&name));
     if (!zone_word_next(&at, &value) || zone_word_next(&at, &more))
-        return REFUSE(l, "%.*s takes one value", SHOWN(&name));
+        return REFUSE(l, "%.*s requires exactly one value", SHOWN(&name));
     if (!is_ttl) {
         struct dns_name origin;
         int rc = read_name(l, &value, &origin);
@@ -332,7 +335,8 @@ static int read_directive(struct zone_parser *l, const char *at)
         return rc;
     }
     if (zone_word_ttl(&value, &l->ttl_s) != 0)
-        return REFUSE(l, "'%.*s' is no TTL; 0 to 2147483647 seconds, or 1h30m", SHOWN(&value));
+        return REFUSE(l, "invalid TTL '%.*s': expected 0 to 2147483647 seconds, or a duration such as 1h30m",
+                      SHOWN(&value));
     return 0;
 }
 

@@ -147,7 +147,7 @@ static int check_owner(const struct zone_records *r, size_t from, size_t end, co
     for (size_t i = from; i < end; i++) {
         const struct zone_record *at = &r->items[i];
         if (at->type == DNS_SOA && i > from && r->items[i - 1].type == DNS_SOA)
-            return zone_refuse(e, label, at->line, "a second SOA (the first is on line %zu); a zone has one",
+            return zone_refuse(e, label, at->line, "duplicate SOA record (the first is on line %zu)",
                                r->items[i - 1].line);
         if (at->type == DNS_CNAME && cname == NULL)
             cname = at;
@@ -158,11 +158,12 @@ static int check_owner(const struct zone_records *r, size_t from, size_t end, co
         return 0;
     dns_name_text(cname->owner.wire, text);
     if (other != NULL)
-        return zone_refuse(e, label, cname->line > other->line ? cname->line : other->line,
-                           "'%.80s' has a CNAME and other data (lines %zu and %zu); a CNAME stands alone", text,
-                           cname->line, other->line);
+        return zone_refuse(
+            e, label, cname->line > other->line ? cname->line : other->line,
+            "'%.80s' has a CNAME and other data (lines %zu and %zu); a CNAME must be the only record of its name", text,
+            cname->line, other->line);
     if (compare_owners(&cname->owner, apex) == 0)
-        return zone_refuse(e, label, cname->line, "a CNAME at the apex stands beside SOA and NS; use A or AAAA");
+        return zone_refuse(e, label, cname->line, "a CNAME is not allowed at the zone apex; use A or AAAA");
     return 0;
 }
 
@@ -192,9 +193,10 @@ static int check_sizes(const struct zone_records *r, const char *label, struct e
             used = 0;
         used += RR_HEAD + (size_t)at->len;
         if (used > ROOM)
-            return zone_refuse(e, label, at->line,
-                               "with this record '%.80s' takes %zu bytes for type %u; a DNS message has room for %d",
-                               dns_name_text(at->owner.wire, text), used, at->type, ROOM);
+            return zone_refuse(
+                e, label, at->line,
+                "RRset too large: '%.80s' needs %zu bytes for type %u, but a DNS message has room for %d",
+                dns_name_text(at->owner.wire, text), used, at->type, ROOM);
     }
     return 0;
 }
@@ -266,11 +268,11 @@ static int check_chain(const struct zone *const *zones, size_t n, const struct z
     for (size_t links = 1; (at = next_link(zones, n, at)) != NULL; links++) {
         dns_name_text(first->owner.wire, text);
         if (at == first)
-            return zone_refuse(e, label, first->line, "the CNAME of '%.80s' leads back to itself", text);
+            return zone_refuse(e, label, first->line, "the CNAME of '%.80s' forms a loop", text);
         if (links == CNAME_LINKS_MAX)
             return zone_refuse(
                 e, label, first->line,
-                "the CNAME of '%.80s' leads over more than %d links or into a loop; point it at the last name", text,
+                "the CNAME chain of '%.80s' has more than %d links or forms a loop; point it at the final name", text,
                 CNAME_LINKS_MAX);
     }
     return 0;

@@ -51,7 +51,8 @@ static int take_escape(struct zone_text *t)
 {
     buf_putc(&t->record, *t->at++);
     if (peek(t) == '\n' || peek(t) == '\r')
-        return problem(t, t->line, "a line ends with a backslash; a long record goes in parentheses");
+        return problem(t, t->line,
+                       "a line ends with a backslash; use parentheses to continue a record on the next line");
     buf_putc(&t->record, *t->at++);
     return 0;
 }
@@ -61,7 +62,7 @@ static int take_quoted(struct zone_text *t)
 {
     const struct buf *r = &t->record;
     if (r->len > 0 && r->data[r->len - 1] != ' ' && r->data[r->len - 1] != '=')
-        return problem(t, t->line, "a quote inside a word is written \\\"");
+        return problem(t, t->line, "a quote inside a word must be escaped as \\\"");
     buf_putc(&t->record, *t->at++);
     while (peek(t) != '"') {
         if (peek(t) == '\n')
@@ -76,7 +77,7 @@ static int take_quoted(struct zone_text *t)
     }
     buf_putc(&t->record, *t->at++);
     if (!is_blank(peek(t)) && strchr("\n;()", peek(t)) == NULL)
-        return problem(t, t->line, "after a closing quote comes a blank; a quote inside a string is written \\\"");
+        return problem(t, t->line, "missing space after a closing quote; escape a quote inside a string as \\\"");
     return 0;
 }
 
@@ -108,7 +109,7 @@ static int take_line(struct zone_text *t)
             t->at++;
         } else if (c == ')') {
             if (depth-- == 0)
-                return problem(t, t->line, "a parenthesis is closed that was not opened");
+                return problem(t, t->line, "unmatched closing parenthesis");
             buf_putc(&t->record, ' ');
             t->at++;
         } else {
@@ -130,7 +131,7 @@ static int check_bytes(struct zone_text *t)
     size_t line = t->line;
     for (const char *p = t->at; p < t->end; p++) {
         if (is_control(*p))
-            return problem(t, line, "there is a control byte; in names and strings it is written \\DDD");
+            return problem(t, line, "invalid control character; escape it as \\DDD in names and strings");
         line += *p == '\n';
     }
     return 0;
@@ -147,7 +148,7 @@ int zone_text_next(struct zone_text *t)
         if (rc != 0)
             return rc;
         if (t->record.failed && t->record.len == ZONE_LINE_MAX)
-            return problem(t, t->record_line, "a record is too long; its data has at most 65535 bytes");
+            return problem(t, t->record_line, "record too long: RDATA is limited to 65535 bytes");
         if (t->record.failed)
             return ERR_NOMEM;
         const char *text = buf_cstr(&t->record);

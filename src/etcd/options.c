@@ -24,23 +24,24 @@ static int import_parse(const char *text, struct config_import *out, struct err 
         form++;
     if (form == sizeof(forms) / sizeof(forms[0]) || text[len] == '\0')
         return err_set(e, ERR_BADARG,
-                       "\"%.60s\" should be skydns:, endpoints: or plain: with the beginning of the keys behind it, as "
-                       "skydns:/skydns",
+                       "invalid value \"%.60s\": expected skydns:, endpoints: or plain: followed by a key prefix, such "
+                       "as skydns:/skydns",
                        text);
     const char *where = text + len + 1;
     *out = (struct config_import){.form = (enum config_import_form)form, .is_names = where[0] == '='};
     if (out->is_names && out->form == IMPORT_SKYDNS)
         return err_set(e, ERR_BADARG,
-                       "\"%.60s\": SkyDNS has no keys that are names of services alone; skydns:/skydns is expected",
+                       "invalid value \"%.60s\": the skydns format does not support =NAME; use a key prefix, such as "
+                       "skydns:/skydns",
                        text);
     where += out->is_names;
     if (where[0] == '\0' || where[0] == '|' || strlen(where) >= WHERE_MAX || strstr(where, "||") != NULL)
-        return err_set(e, ERR_BADARG, "\"%.60s\": 1 to %zu bytes are expected behind the colon, as %s", text,
-                       WHERE_MAX - 1, out->is_names ? "plain:=user_service|video_service" : "plain:/svc");
+        return err_set(e, ERR_BADARG, "invalid value \"%.60s\": expected 1 to %zu bytes after the colon, such as %s",
+                       text, WHERE_MAX - 1, out->is_names ? "plain:=user_service|video_service" : "plain:/svc");
     if (strpbrk(where, out->is_names ? " =/" : " =|") != NULL)
         return err_set(e, ERR_BADARG,
-                       "\"%.60s\" should be the beginning of keys, as plain:/svc, or names of services that are keys "
-                       "themselves, as plain:=user_service|video_service",
+                       "invalid value \"%.60s\": expected a key prefix, such as plain:/svc, or a list of keys named "
+                       "after services, such as plain:=user_service|video_service",
                        text);
     strcpy(out->where, where);
     return 0;
@@ -68,11 +69,15 @@ static int host_each(const struct option *row, const char *element, size_t i, vo
     size_t len;
     uint16_t port = (uint16_t)row->min;
     if (strstr(element, "://") != NULL)
-        return err_set(e, ERR_BADARG, "\"%.60s\" should be host:port alone; tls = yes is what https:// says", element);
+        return err_set(
+            e, ERR_BADARG,
+            "invalid endpoint \"%.60s\": expected host:port without a scheme; set tls = yes instead of https://",
+            element);
     if (option_host(element, &len, &port) != 0)
         return err_set(e, ERR_BADARG,
-                       "\"%.60s\" should be host:port, as 10.0.0.5:%u, [2001:db8::5]:%u or etcd-1.example:%u", element,
-                       (unsigned)row->min, (unsigned)row->min, (unsigned)row->min);
+                       "invalid endpoint \"%.60s\": expected host:port, such as 10.0.0.5:%u, [2001:db8::5]:%u or "
+                       "etcd-1.example:%u",
+                       element, (unsigned)row->min, (unsigned)row->min, (unsigned)row->min);
     hosts[i] = malloc(CONFIG_HOST_MAX + sizeof(":65535"));
     if (hosts[i] == NULL)
         return ERR_NOMEM;
@@ -168,9 +173,9 @@ static int verify_names(const struct draft_section *s, const struct config_etcd 
     const char *prefix = o->prefix, *node = o->node;
     if (prefix == NULL || strspn(prefix, NAME_CHARS "/") < strlen(prefix) || prefix[strlen(prefix) - 1] != '/')
         return draft_error(s, "prefix", e,
-                           "it should be letters, digits and \"-_./\" with a / at the end, as /rollcall/");
+                           "must consist of letters, digits and \"-_./\" and end with /, such as /rollcall/");
     if (node != NULL && strspn(node, NAME_CHARS) < strlen(node))
-        return draft_error(s, "node", e, "a node's name has letters, digits, '-', '_' and '.' only");
+        return draft_error(s, "node", e, "a node name may contain only letters, digits, '-', '_' and '.'");
     return 0;
 }
 
@@ -202,16 +207,15 @@ static int verify_address(const struct draft_section *s, const struct config *c,
     if (o->address == NULL && config_node_listener(c) >= 0)
         return 0;
     if (o->address == NULL)
-        return draft_error(
-            s, "address", e,
-            "other nodes need it: [registry] listen has no single address that other machines reach. Say "
-            "where this node is, as 10.0.0.5:5380, or 127.0.0.1:5380 if all nodes are on this machine");
+        return draft_error(s, "address", e,
+                           "required because [registry] listen has no specific address that other nodes can reach; set "
+                           "this node's address, such as 10.0.0.5:5380 (127.0.0.1:5380 if all nodes are local)");
     if (config_listen_parse(o->address, &at, &why) != 0)
         return draft_error(s, "address", e, "%s", why.text);
     if (at.is_unix || is_wildcard(&at) || at.port == 0)
         return draft_error(
             s, "address", e,
-            "it should be the one address and port at which other nodes reach this one, as 10.0.0.5:5380");
+            "must be the specific address and port at which other nodes reach this node, such as 10.0.0.5:5380");
     return 0;
 }
 
@@ -219,14 +223,13 @@ static int verify_times(const struct draft_section *s, const struct config_etcd 
 {
     char text[DURATION_TEXT_MAX];
     if (2 * (uint64_t)o->freshness_ms > (uint64_t)o->session_s * 1000) {
-        return draft_error(
-            s, "max_staleness", e,
-            "it should be at most half of session, which is %us: others take over what a silent node has, and "
-            "that must know before",
-            o->session_s);
+        return draft_error(s, "max_staleness", e,
+                           "must be at most half of session, which is %us, so that an isolated node stops accepting "
+                           "writes before other nodes take over",
+                           o->session_s);
     }
     if (o->stale_ms != 0 && o->stale_ms < o->freshness_ms) {
-        return draft_error(s, "stale_after", e, "it should not be shorter than max_staleness, which is %s",
+        return draft_error(s, "stale_after", e, "must be at least max_staleness, which is %s",
                            duration_format(o->freshness_ms, text));
     }
     return 0;
@@ -234,21 +237,21 @@ static int verify_times(const struct draft_section *s, const struct config_etcd 
 
 static int verify_identity(const struct draft_section *s, const struct config_etcd *o, bool is_cluster, struct err *e)
 {
-    static const char without_tls[] = "it is of no use without tls = yes";
+    static const char without_tls[] = "requires tls = yes";
     if (o->n_endpoints == 0)
-        return draft_error(s, "endpoints", e, "at least one member of etcd is needed, as 127.0.0.1:2379");
+        return draft_error(s, "endpoints", e, "at least one etcd endpoint is required, such as 127.0.0.1:2379");
     if (is_cluster && !o->has_tls && o->ca_file != NULL)
         return draft_error(s, "ca_file", e, without_tls);
     if (is_cluster && !o->has_tls && o->cert_file != NULL)
         return draft_error(s, "cert_file", e, without_tls);
     if (o->cert_file != NULL && o->key_file == NULL)
-        return draft_error(s, "key_file", e, "cert_file needs the file of its key");
+        return draft_error(s, "key_file", e, "required when cert_file is set");
     if (o->key_file != NULL && o->cert_file == NULL)
-        return draft_error(s, "cert_file", e, "key_file is the key of which certificate?");
+        return draft_error(s, "cert_file", e, "required when key_file is set");
     if (o->user != NULL && o->password_file == NULL)
-        return draft_error(s, "password_file", e, "user needs the file of its password");
+        return draft_error(s, "password_file", e, "required when user is set");
     if (o->password_file != NULL && o->user == NULL)
-        return draft_error(s, "user", e, "password_file is the password of whom?");
+        return draft_error(s, "user", e, "required when password_file is set");
     return 0;
 }
 
@@ -281,11 +284,13 @@ static int verify_export(const struct draft_section *s, const struct config_etcd
     for (size_t i = 0; i < o->n_export; i++) {
         const char *where = o->export[i].where;
         if (is_cluster && is_within(where, strlen(where), o->prefix, strlen(o->prefix)))
-            return draft_error(s, "export", e, "the keys below prefix are the cluster's own");
+            return draft_error(s, "export", e,
+                               "cannot export below [etcd] prefix, which is reserved for the cluster's own keys");
         for (size_t k = 0; k < i; k++) {
             const char *other = o->export[k].where;
             if (has_common(where, other))
-                return draft_error(s, "export", e, "%.60s and %.60s: each form needs keys of its own", other, where);
+                return draft_error(s, "export", e, "%.60s and %.60s overlap; use a separate key prefix for each export",
+                                   other, where);
         }
     }
     return 0;
@@ -303,7 +308,8 @@ int etcd_config_verify(const struct draft_section *s, const struct config *c, bo
         return rc;
     if (o->n_import > 0 && !c->registry.options.allow_permanent)
         return draft_error(s, "import", e,
-                           "in a cluster it needs [registry] allow_permanent = yes: it has no lease but its key's");
+                           "requires [registry] allow_permanent = yes in a cluster, because imported instances are "
+                           "registered without a lease");
     rc = verify_address(s, c, e);
     return rc == 0 ? verify_times(s, o, e) : rc;
 }

@@ -121,7 +121,7 @@ static int place(struct import_key *k)
     const struct import_key *owner = find_owner(m, &name, hash);
     int rc = owner == NULL || owner == k
                  ? m->sink.place(m->sink.arg, &k->instance, k->key, &e)
-                 : err_set(&e, ERR_BADARG, "instance \"%s\" of service \"%s\" is what the key %.128s says",
+                 : err_set(&e, ERR_BADARG, "instance \"%s\" of service \"%s\" is already imported from the key %.128s",
                            k->instance.desc->id, k->instance.service, owner->key);
     if (rc == ERR_NOMEM)
         return rc;

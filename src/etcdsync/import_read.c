@@ -31,8 +31,8 @@ struct import_fields {
 static int take_service(const char *name, size_t len, struct import_instance *out, struct err *e)
 {
     if (len > SERVICE_NAME_MAX || memchr(name, '\0', len) != NULL)
-        return err_set(e, ERR_BADARG, "a service's name has at most %d bytes, \"%.*s\" does not", SERVICE_NAME_MAX,
-                       len > SERVICE_NAME_MAX ? SERVICE_NAME_MAX : (int)len, name);
+        return err_set(e, ERR_BADARG, "invalid service name (limited to %d bytes, without NUL): \"%.*s\"",
+                       SERVICE_NAME_MAX, len > SERVICE_NAME_MAX ? SERVICE_NAME_MAX : (int)len, name);
     memcpy(out->service, name, len);
     out->service[len] = '\0';
     return service_name_check(out->service, e);
@@ -88,7 +88,7 @@ static int take_pair(const char *text, size_t len, struct import_fields *p, stru
     while (len > 0 && strchr(" \t\r\n", text[len - 1]) != NULL)
         len--;
     if (len == 0 || len > CONFIG_HOST_MAX || memchr(text, '\0', len) != NULL)
-        return err_set(e, ERR_BADARG, "host:port is expected, as 10.0.0.5:8080");
+        return err_set(e, ERR_BADARG, "invalid value: expected host:port, such as 10.0.0.5:8080");
     memcpy(p->address, text, len);
     p->address[len] = '\0';
     char *colon = strrchr(p->address, ':'), *bracket = strchr(p->address, ']');
@@ -139,7 +139,7 @@ static int read_skydns(const struct etcd_kv *kv, struct import_fields *p, json_t
     (void)kv;
     const char *host = member(p, 0, value, "host"), *port = member(p, 1, value, "port");
     if (host == NULL || host[0] == '\0')
-        return err_set(e, ERR_NOTFOUND, "it has no host");
+        return err_set(e, ERR_NOTFOUND, "the SkyDNS record has no \"host\"");
     p->in.address = host;
     p->in.port = port != NULL ? port : "0";
     p->in.priority = member(p, 3, value, "priority");
@@ -156,7 +156,7 @@ static int read_endpoint(const struct etcd_kv *kv, struct import_fields *p, json
     const char *addr = json_string_value(json_object_get(value, "Addr")), *key;
     json_t *metadata = json_object_get(value, "Metadata"), *member;
     if (addr == NULL)
-        return err_set(e, ERR_BADARG, "\"Addr\" is expected, as {\"Addr\": \"10.0.0.5:8080\"}");
+        return err_set(e, ERR_BADARG, "missing \"Addr\": expected a value such as {\"Addr\": \"10.0.0.5:8080\"}");
     json_object_foreach(metadata, key, member)
     {
         char *text = p->meta_texts[p->in.n_meta < META_MAX ? p->in.n_meta : 0];
@@ -189,12 +189,12 @@ int import_read(const struct import_source *s, const struct description_limits *
     /* etcd's word is not enough */
     bool is_ours = kv->key_len >= s->from_len && memcmp(kv->key, s->from, s->from_len) == 0;
     if (!is_ours || (s->is_name && kv->key_len > s->from_len && kv->key[s->from_len] != '/'))
-        return err_set(e, ERR_NOTFOUND, "it is another name");
+        return err_set(e, ERR_NOTFOUND, "the key is outside the import source");
     const char *name = kv->key + (s->is_name ? 0 : s->from_len), *end = kv->key + kv->key_len;
     const char *slash = memchr(name, '/', (size_t)(end - name));
     const char *rest = slash != NULL ? slash + 1 : end;
     if (is_own(rest, end))
-        return err_set(e, ERR_NOTFOUND, "an export wrote it");
+        return err_set(e, ERR_NOTFOUND, "the key was written by a rollcall export");
     int rc = take_service(name, (size_t)((slash != NULL ? slash : end) - name), out, e);
     if (rc != 0)
         return rc;
@@ -205,8 +205,8 @@ int import_read(const struct import_source *s, const struct description_limits *
         take_middles(rest, (size_t)(end - rest), &p);
     json_t *value = form->is_json ? json_loadb(kv->value, kv->value_len, 0, NULL) : NULL;
     if (form->is_json && !json_is_object(value))
-        rc = err_set(e, ERR_BADARG, "\"%.*s\": a JSON object is expected", kv->value_len < 60 ? (int)kv->value_len : 60,
-                     kv->value);
+        rc = err_set(e, ERR_BADARG, "invalid value \"%.*s\": expected a JSON object",
+                     kv->value_len < 60 ? (int)kv->value_len : 60, kv->value);
     p.in.meta = p.meta;
     if (rc == 0)
         rc = form->read(kv, &p, value, e);

@@ -101,11 +101,11 @@ static size_t answer_nobody(struct forward *f, const struct forward_waiter *w)
     const struct forward_failover *o = &f->failovers[w - f->waiters];
     struct reason why;
     char name[DNS_NAME_TEXT_MAX];
-    reason_begin(&why, "nobody there either:");
+    reason_begin(&why, "failover found no instance in:");
     for (size_t i = 0; i < o->n_asked; i++) {
         const struct forward_route *r = cluster(f, o, i);
         if (r != NULL)
-            reason_add(&why, " ", text_of(r, name), (o->unheard >> i & 1) != 0 ? " (no answer)" : "");
+            reason_add(&why, " ", text_of(r, name), (o->unheard >> i & 1) != 0 ? " (no response)" : "");
     }
     return answer_ourselves(f, w, &why);
 }
@@ -154,7 +154,7 @@ size_t forward_failover_take(struct forward *f, const struct forward_waiter *w, 
     if (rcode == DNS_NXDOMAIN)
         return 0;
     o->is_known = true;
-    reason_begin(&why, "nobody here: answered by ");
+    reason_begin(&why, "no local instance: failover to ");
     reason_add(&why, "", text_of(r, name), "");
     int ede = forward_ede(packet, len);
     bool has_records = wire_get16(packet + 6) > 0;

@@ -11,7 +11,7 @@
 static int file_parse(const char *text, struct config_upstream *out, struct err *e)
 {
     if (strlen(text) >= sizeof(out->file))
-        return err_set(e, ERR_BADARG, "the path of such a file has at most %zu bytes, \"%.60s...\" has %zu",
+        return err_set(e, ERR_BADARG, "a resolv.conf path is limited to %zu bytes, but \"%.60s...\" has %zu",
                        sizeof(out->file) - 1, text, strlen(text));
     strcpy(out->file, text);
     return 0;
@@ -34,7 +34,8 @@ static int upstream_parse(const char *text, struct config_upstream *out, struct 
     if (text[0] == '/')
         return file_parse(text, out, e);
     if (strcmp(text, "none") == 0 || strcmp(text, "yes") == 0) /* which could be hosts */
-        return err_set(e, ERR_BADARG, "\"%s\": servers are expected, or no: then nothing is forwarded", text);
+        return err_set(e, ERR_BADARG, "invalid value \"%s\": expected upstream servers, or no to disable forwarding",
+                       text);
     out->port = DNS_PORT;
     if (inet_pton(AF_INET, text, out->address) == 1)
         return 0;
@@ -46,11 +47,10 @@ static int upstream_parse(const char *text, struct config_upstream *out, struct 
         return 0;
     struct config_listen at;
     if (config_listen_parse(text, &at, NULL) != 0 || at.is_unix || at.port == 0)
-        return err_set(
-            e, ERR_BADARG,
-            "\"%.60s\" should be an address or a host, as 192.0.2.53, 192.0.2.53:5353, [2001:db8::53]:5353 or "
-            "dns.example.com, or the path of a file like /etc/resolv.conf",
-            text);
+        return err_set(e, ERR_BADARG,
+                       "invalid upstream \"%.60s\": expected an address or host (192.0.2.53, 192.0.2.53:5353, "
+                       "[2001:db8::53]:5353, dns.example.com) or a file such as /etc/resolv.conf",
+                       text);
     memset(out->host, 0, sizeof(out->host));
     out->is_v6 = at.is_v6;
     memcpy(out->address, at.address, sizeof(out->address));
@@ -79,8 +79,9 @@ static int domain_set(const struct option *row, const char *value, void *base, s
 {
     struct dns_name *name = option_field(row, base);
     int rc = value[0] != '\0' ? option_domain_parse(value, name, e) : 0;
-    return rc == 0 && name->len == 1 ? err_set(e, ERR_BADARG, "\"%.40s\" should be a domain, as service.local", value)
-                                     : rc;
+    return rc == 0 && name->len == 1
+               ? err_set(e, ERR_BADARG, "invalid domain \"%.40s\": expected a name such as service.local", value)
+               : rc;
 }
 
 static bool domain_is_equal(const struct option *row, const void *a, const void *b)
@@ -104,13 +105,15 @@ static int classify_domain(const struct draft_section *s, struct config *c, stru
     char text[DNS_NAME_TEXT_MAX];
     for (const struct config_forward *other = forward_config(c)->domains; other < f; other++)
         if (dns_name_is_equal(&f->domain, &other->domain))
-            return draft_error(s, NULL, e, "this domain has a section already");
+            return draft_error(s, NULL, e, "duplicate [forward] section for this domain");
     for (size_t i = 0; i < c->dns.n_domains; i++) {
         struct dns_name served = c->dns.domains[i];
         dns_name_fold_exact(&served);
         if (dns_name_is_equal(&f->domain, &served))
-            return draft_error(s, NULL, e, "%.100s is answered here; only a domain below it can be another cluster's",
-                               dns_name_text(served.wire, text));
+            return draft_error(
+                s, NULL, e,
+                "cannot forward %.100s, which this server serves; only a subdomain can be forwarded to another cluster",
+                dns_name_text(served.wire, text));
         f->is_cluster |= dns_name_is_under(&f->domain, &served);
     }
     if (f->is_cluster)
@@ -128,15 +131,15 @@ static int init(const struct draft_section *s, struct config *c, struct err *e)
     }
     if (strpbrk(s->name, "*/\"' ") != NULL)
         return draft_error(s, NULL, e,
-                           "a domain is expected, as [forward corp.example]: all names below it are meant. Names of "
-                           "addresses are below 168.192.in-addr.arpa, and the like");
+                           "expected a domain, such as [forward corp.example], which includes its subdomains; for "
+                           "reverse lookups, use a zone such as 168.192.in-addr.arpa");
     for (size_t i = 0; i < s->section->n_rows; i++) {
         const char *key = s->section->rows[i].key;
         if (draft_value(s, key) != NULL && strcmp(key, "upstreams") != 0 && strcmp(key, "remote_domain") != 0)
-            return draft_error(s, key, e, "holds for all domains: it belongs into [forward]");
+            return draft_error(s, key, e, "applies to all forwarded domains; move it to [forward]");
     }
     if (draft_value(s, "upstreams") == NULL)
-        return draft_error(s, NULL, e, "a domain needs upstreams, as upstreams = 10.0.0.1");
+        return draft_error(s, NULL, e, "a forwarded domain requires upstreams, such as upstreams = 10.0.0.1");
     int rc = option_domain_parse(s->name, &f->domain, e);
     return rc == 0 ? classify_domain(s, c, e) : rc;
 }
@@ -150,9 +153,9 @@ static int resolve_failover(const struct draft_section *s, const struct config_f
         while (k < f->n_domains && !dns_name_is_equal(&f->domains[k].domain, &clusters->domains[i]))
             k++;
         if (k == f->n_domains || k == UINT8_MAX || !f->domains[k].is_cluster)
-            return draft_error(
-                s, "failover", e,
-                "each of these needs a section inside a domain of [dns], as [forward dc2.service.local]");
+            return draft_error(s, "failover", e,
+                               "each failover cluster must be a subdomain of a [dns] domain and have a section, such "
+                               "as [forward dc2.service.local]");
         out->failover[i] = (uint8_t)(k + 1);
     }
     return 0;
@@ -165,9 +168,12 @@ static int finish(const struct draft_section *s, struct config *c, struct err *e
         return 0;
     f->n_domains = config_values(c, s->section)->n - 1;
     if (!f->allow.has_local && f->allow.n == 0)
-        return draft_error(s, "allow", e, "somebody must be allowed, as local; to forward nothing set upstreams = no");
+        return draft_error(
+            s, "allow", e,
+            "at least one network is required, such as local; to disable forwarding, set upstreams = no");
     if (f->as.len != 0)
-        return draft_error(s, "remote_domain", e, "belongs into a section like [forward dc2.service.local]");
+        return draft_error(s, "remote_domain", e,
+                           "only valid in a per-domain section, such as [forward dc2.service.local]");
     int rc = resolve_failover(draft_section(s->draft, &dns_section), f, &c->dns.failover, &c->dns.policy, e);
     for (const struct draft_section *other = s->draft->first; rc == 0 && other != NULL; other = other->next) {
         struct config_service *service = other->values;

@@ -23,7 +23,7 @@ static int finish(const struct draft_section *s, struct config *c, struct err *e
                 http->tls_listen[i].text);
     }
     if (http->n_tls_listen > 0 && (http->tls_cert == NULL || http->tls_key == NULL))
-        return draft_error(s, "tls_listen", e, "TLS needs tls_cert and tls_key");
+        return draft_error(s, "tls_listen", e, "TLS requires tls_cert and tls_key");
     return 0;
 }
 

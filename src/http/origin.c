@@ -64,13 +64,13 @@ static const char *refusal_of_change(const struct http_call *call)
     if (r->method == HTTP_GET && !call->route->is_write)
         return NULL;
     if (r->is_cross_site || (r->method == HTTP_GET && r->is_browser))
-        return "a page of another site may change nothing here";
+        return "cross-origin write requests are not allowed";
     if (has_token(call) || r->origin == NULL)
         return NULL;
     bool is_unknown = strncmp(r->origin, "http://", 7) == 0 ? is_strangers(call->server, r->origin + 7)
                                                             : strcmp(r->origin, "null") == 0; /* it hides its name */
-    return is_unknown ? "without a token a page changes something only if it was opened by an address, a name of "
-                        "[http] allowed_hosts or through TLS"
+    return is_unknown ? "a write from a browser requires a token, TLS, or a URL whose host is an IP address or is "
+                        "listed in [http] allowed_hosts"
                       : NULL;
 }
 
@@ -83,10 +83,9 @@ bool http_origin_refuses(struct http_call *call)
     }
     if (call->route->right == RIGHT_NONE || host == NULL || has_token(call) || !is_strangers(call->server, host))
         return false;
-    (void)http_fail(
-        call, 421,
-        "%.100s may be the name of a stranger's page: ask by address, with a token or through TLS, or add the "
-        "name to [http] allowed_hosts",
-        host);
+    (void)http_fail(call, 421,
+                    "host %.100s rejected to prevent DNS rebinding: use an IP address, a token or TLS, or add the name "
+                    "to [http] allowed_hosts",
+                    host);
     return true;
 }

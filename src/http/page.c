@@ -49,11 +49,11 @@ static enum http_outcome file(struct http_call *call)
     for (const struct embedded_file *f = page_files; f->name != NULL; f++)
         if (strcmp(f->name, call->args[0]) == 0)
             return send_file(call, f);
-    return http_fail(call, 404, "there is no such file");
+    return http_fail(call, 404, "file not found");
 }
 
 const struct http_route http_page_routes[] = {
-    {HTTP_GET, "/", RIGHT_NONE, page, .help = "The web page."},
-    {HTTP_GET, "/page/:file", RIGHT_NONE, file, .help = "What the web page is made of."},
+    {HTTP_GET, "/", RIGHT_NONE, page, .help = "Serves the web interface."},
+    {HTTP_GET, "/page/:file", RIGHT_NONE, file, .help = "Serves the static files of the web interface."},
     {.pattern = NULL},
 };

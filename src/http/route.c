@@ -226,7 +226,7 @@ static void refuse_path(struct http_call *call)
     else
         (void)http_fail(call, 404, "Invalid URL path: %s",
                         strncmp(path, "/v1/", 4) == 0 ? "not a recognized HTTP API endpoint"
-                                                      : "those of the HTTP API start with /v1/");
+                                                      : "HTTP API paths start with /v1/");
 }
 
 static bool find_route(struct http_call *call)

@@ -54,7 +54,7 @@ static int add_pattern(const struct token_position *p, struct http_token *t, cha
     len -= new->is_prefix;
     word[len] = '\0';
     if (len > SERVICE_NAME_MAX || strchr(word, '*') != NULL || (len == 0 && !new->is_prefix))
-        return refuse(p, "a service, or its beginning and '*', is expected", word);
+        return refuse(p, "expected a service name, or a prefix followed by '*'", word);
     label_fold(word, new->text);
     return 0;
 }
@@ -63,7 +63,7 @@ static int add_rights(const struct token_position *p, struct http_token *t, char
 {
     bool can_write = strncmp(word, "write=", 6) == 0;
     if (!can_write && strncmp(word, "read=", 5) != 0)
-        return refuse(p, "read=SERVICES or write=SERVICES is expected", word);
+        return refuse(p, "expected read=SERVICES or write=SERVICES", word);
     char *at = word + (can_write ? 6 : 5);
     int rc = 0;
     while (rc == 0 && at != NULL) {
@@ -83,12 +83,12 @@ static int set_secret(const struct token_position *p, const struct http_tokens *
     if (strcmp(word, "-") == 0)
         len = 0;
     else if (len < HTTP_TOKEN_MIN || len > HTTP_TOKEN_MAX)
-        return refuse(p, "a token has 8 to 255 characters; `uuidgen` makes good ones. '-' is for requests without one",
+        return refuse(p, "a token must have 8 to 255 characters (try `uuidgen`), or be '-' for anonymous requests",
                       NULL);
     memcpy(t->secret, word, len);
     for (size_t i = 0; i + 1 < all->n; i++)
         if (strcmp(all->list[i].secret, t->secret) == 0)
-            return refuse(p, "this token is there already, of", all->list[i].name);
+            return refuse(p, "duplicate token, already used by", all->list[i].name);
     return 0;
 }
 
@@ -108,7 +108,7 @@ static int add_line(const struct token_position *p, struct http_tokens *all, cha
     if (n == 0)
         return 0;
     if (n < 3 || n > WORDS_MAX)
-        return refuse(p, "NAME TOKEN [read=SERVICES] [write=SERVICES] is expected", NULL);
+        return refuse(p, "expected NAME TOKEN [read=SERVICES] [write=SERVICES]", NULL);
     struct http_token *list = realloc(all->list, (all->n + 1) * sizeof(*list));
     if (list == NULL)
         return nomem(p);
@@ -116,7 +116,7 @@ static int add_line(const struct token_position *p, struct http_tokens *all, cha
     struct http_token *t = &list[all->n++];
     memset(t, 0, sizeof(*t));
     if (strlen(words[0]) >= sizeof(t->name))
-        return refuse(p, "this name is too long", words[0]);
+        return refuse(p, "the token name is too long", words[0]);
     memcpy(t->name, words[0], strlen(words[0]) + 1);
     int rc = set_secret(p, all, t, words[1]);
     for (size_t i = 2; rc == 0 && i < n; i++)
@@ -136,7 +136,7 @@ int http_tokens_parse(const char *text, size_t len, const char *label, struct ht
         memcpy(copy, text, len);
         copy[len] = '\0';
         if (strlen(copy) != len)
-            rc = err_set(e, ERR_BADARG, "%.100s: this is no text: it has a NUL byte", label);
+            rc = err_set(e, ERR_BADARG, "%.100s: the token file contains a NUL byte", label);
     }
     for (char *line = copy; rc == 0 && line != NULL;) {
         char *next = strchr(line, '\n');
@@ -147,7 +147,7 @@ int http_tokens_parse(const char *text, size_t len, const char *label, struct ht
         line = next;
     }
     if (rc == 0 && t->n == 0)
-        rc = err_set(e, ERR_BADARG, "%.100s: there is no token in it, so nobody could do anything", label);
+        rc = err_set(e, ERR_BADARG, "%.100s: the token file contains no tokens", label);
     free(copy);
     if (rc != 0) {
         http_tokens_free(t);

@@ -105,7 +105,7 @@ static int check_processors(const struct config *c, struct err *e)
     for (size_t i = 0; i < c->server.n_cpus; i++) {
         if (!worker_may_use(c->server.cpus[i])) {
             return err_set(e, ERR_BADARG,
-                           "server.cpu_affinity: there is no processor %u, or this process may not use it",
+                           "server.cpu_affinity: CPU %u does not exist or is not available to this process",
                            c->server.cpus[i]);
         }
     }
@@ -210,7 +210,7 @@ static void status(const void *self, struct module_status *out)
 {
     const struct nameserver *n = self;
     if (out->not_ready == NULL && publish_behind_since_ms(n->env->publisher) != 0)
-        out->not_ready = "the answers are behind: a worker stands still";
+        out->not_ready = "cannot publish DNS changes: a worker thread is stalled";
 }
 
 static void collect(const void *self, const struct module_env *env, struct metric_sink *sink)

@@ -53,7 +53,7 @@ const char *dial_reason(int os_errno)
     case ECONNREFUSED:
         return "connection refused";
     case ETIMEDOUT:
-        return "no answer in time";
+        return "request timed out";
     case ECONNRESET:
         return "connection reset by peer";
     case EHOSTUNREACH:
@@ -176,7 +176,8 @@ static void on_timer(struct ev_loop *loop, ev_timer *timer, int events)
     struct dial *d = timer->data;
     bool is_looking = d->lookup != NULL;
     stop(d);
-    snprintf(d->why, sizeof(d->why), "%s", is_looking ? "its name cannot be resolved in time" : dial_reason(ETIMEDOUT));
+    snprintf(d->why, sizeof(d->why), "%s",
+             is_looking ? "timeout while resolving the host name" : dial_reason(ETIMEDOUT));
     if (is_looking || !try_next(d))
         finish(d, d->code);
 }

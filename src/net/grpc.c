@@ -89,7 +89,7 @@ static void on_deadline(struct ev_loop *loop, ev_timer *timer, int events)
     struct grpc *g = c->grpc;
     c->is_unprocessed = !c->is_sent;
     let_go(c, NGHTTP2_CANCEL);
-    call_over(c, GRPC_DEADLINE_EXCEEDED, "no answer in time");
+    call_over(c, GRPC_DEADLINE_EXCEEDED, "request timed out");
     grpc_tell(g);
 }
 
@@ -144,7 +144,7 @@ static void tell_messages(struct grpc_call *c)
     buf_consume(&c->in, at);
     if (wrong != GRPC_OK && !c->is_over && !c->is_cancelled) {
         let_go(c, NGHTTP2_CANCEL);
-        call_over(c, wrong, "a compressed message");
+        call_over(c, wrong, "compressed gRPC messages are not supported");
     }
 }
 
@@ -157,10 +157,10 @@ static void tell_end(struct grpc_call *c)
         end.answer = next_message(&c->in, &at, &end.len, &wrong);
         if (end.answer == NULL || at != c->in.len) {
             end = (struct grpc_end){.status = GRPC_INTERNAL};
-            snprintf(c->why, sizeof(c->why), "not one message as answer");
+            snprintf(c->why, sizeof(c->why), "expected exactly one gRPC response message");
         }
     }
-    end.why = end.status == GRPC_OK ? "" : c->why[0] != '\0' ? c->why : "an error without a text";
+    end.why = end.status == GRPC_OK ? "" : c->why[0] != '\0' ? c->why : "gRPC error without a message";
     c->handler.ended(c->handler.arg, &end);
 }
 
@@ -276,7 +276,7 @@ static int on_data(nghttp2_session *h2, uint8_t flags, int32_t stream, const uin
     g->held += c->in.len - before;
     if (c->in.len != before + len) {
         let_go(c, NGHTTP2_CANCEL);
-        call_over(c, GRPC_RESOURCE_EXHAUSTED, "the answer is too large");
+        call_over(c, GRPC_RESOURCE_EXHAUSTED, "the gRPC response is too large");
     } else if (c->is_stream) {
         call_news(c);
     }
@@ -293,7 +293,7 @@ static void answered(struct grpc_call *c)
         snprintf(text, sizeof(text), "HTTP %d", c->http_status);
         call_over(c, GRPC_UNAVAILABLE, text);
     } else {
-        call_over(c, GRPC_INTERNAL, "no grpc-status: not a server of gRPC");
+        call_over(c, GRPC_INTERNAL, "missing grpc-status: not a gRPC server");
     }
     if (nghttp2_session_get_stream_local_close(c->grpc->h2, c->stream) == 0)
         let_go(c, NGHTTP2_NO_ERROR);
@@ -325,7 +325,7 @@ static int on_close(nghttp2_session *h2, int32_t stream, uint32_t code, void *ar
     if (c == NULL)
         return 0;
     char text[64];
-    snprintf(text, sizeof(text), "broken off by the server: %s", nghttp2_http2_strerror(code));
+    snprintf(text, sizeof(text), "stream reset by the server: %s", nghttp2_http2_strerror(code));
     nghttp2_session_set_stream_user_data(h2, stream, NULL);
     c->stream = 0;
     c->is_unprocessed = code == NGHTTP2_REFUSED_STREAM || !c->is_sent; /* RFC 9113, 8.7 */

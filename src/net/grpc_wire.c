@@ -114,7 +114,7 @@ static void receive(struct grpc *g)
         }
         g->heard_ms = clock_mono_ms();
         if (grpc_receive(g, bytes, (size_t)n) != 0)
-            fail(g, ERR_UNAVAILABLE, "it does not speak HTTP/2");
+            fail(g, ERR_UNAVAILABLE, "the server does not support HTTP/2");
         if (g->secure == NULL && (size_t)n < sizeof(bytes))
             break; /* that was all: saves the call that would say so */
     }
@@ -139,7 +139,7 @@ static void flush(struct grpc *g)
             g->out_at = 0;
         }
         if (!gather(g)) {
-            fail(g, ERR_LIMIT, "no memory");
+            fail(g, ERR_LIMIT, "out of memory");
             return;
         }
         if (g->out.len == 0)
@@ -154,7 +154,9 @@ static void flush(struct grpc *g)
     }
     set_interest(g);
     if (nghttp2_session_want_read(g->h2) == 0 && nghttp2_session_want_write(g->h2) == 0)
-        fail(g, ERR_UNAVAILABLE, g->state == GRPC_OPENING ? "it does not speak HTTP/2" : "the server said goodbye");
+        fail(g, ERR_UNAVAILABLE,
+             g->state == GRPC_OPENING ? "the server does not support HTTP/2"
+                                      : "the server is closing the connection (GOAWAY)");
 }
 
 /* ── events ── */
@@ -194,7 +196,7 @@ static void on_timer(struct ev_loop *loop, ev_timer *timer, int events)
 {
     struct grpc *g = timer->data;
     if (g->state == GRPC_OPENING)
-        fail(g, ERR_UNAVAILABLE, "no answer in time");
+        fail(g, ERR_UNAVAILABLE, "request timed out");
     else if (g->state == GRPC_OPEN)
         look_at_silence(g);
     grpc_tell(g);
@@ -207,7 +209,7 @@ static void on_dialled(void *arg, int fd, const char *why)
     if (fd >= 0) {
         g->io.fd = fd;
         if (g->tls != NULL && tls_open(g->tls, fd, g->server_name, &g->secure) != 0) {
-            fail(g, ERR_LIMIT, "no memory for TLS");
+            fail(g, ERR_LIMIT, "cannot start TLS: out of memory");
         } else {
             set_interest(g);
             ev_prepare_start(g->loop, &g->flush);

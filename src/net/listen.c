@@ -75,11 +75,11 @@ static const char *hint(const struct config_listen *at, int error)
     if (error == EACCES && !at->is_unix && at->port < 1024)
         return "; ports below 1024 need root, CAP_NET_BIND_SERVICE or sysctl net.ipv4.ip_unprivileged_port_start";
     if (error == EADDRINUSE)
-        return "; find out who has it by `ss -lnp`, or listen on another address or port";
+        return "; find the process that uses it with `ss -lnp`, or listen on another address or port";
     if (error == EADDRNOTAVAIL)
         return "; this machine has no such address";
     if (at->is_unix && error == ENOENT)
-        return "; its folder does not exist, and could not be made";
+        return "; its directory does not exist and could not be created";
     return "";
 }
 
@@ -209,7 +209,7 @@ int listen_adopt(const struct config_listen *at, int socktype, int fd, struct er
 {
     if (is_dual(at, fd)) {
         return err_set(e, ERR_IO,
-                       "the socket that was given for %s takes IPv4, too; set BindIPv6Only=ipv6-only in its unit",
+                       "the inherited socket for %s also accepts IPv4; set BindIPv6Only=ipv6-only in its socket unit",
                        at->text);
     }
     if (make_plain(fd) != 0 || (socktype == SOCK_DGRAM ? set_udp_options(fd, at) : listen(fd, BACKLOG)) != 0)

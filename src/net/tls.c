@@ -62,7 +62,7 @@ static const char *reason(void)
 {
     unsigned long code = ERR_peek_error();
     const char *text = ERR_SYSTEM_ERROR(code) ? dial_reason(ERR_GET_REASON(code)) : ERR_reason_error_string(code);
-    return text != NULL ? text : "unknown error of TLS";
+    return text != NULL ? text : "unknown TLS error";
 }
 
 /* The first of the files that is wrong, or FILES. */
@@ -87,7 +87,7 @@ static int load(struct tls *t, struct err *e)
     if (ctx == NULL || SSL_CTX_set_min_proto_version(ctx, TLS1_2_VERSION) != 1 ||
         SSL_CTX_set_alpn_protos(ctx, h2, sizeof(h2)) != 0) {
         SSL_CTX_free(ctx);
-        return err_set(e, ERR_NOMEM, "no memory for TLS");
+        return err_set(e, ERR_NOMEM, "cannot start TLS: out of memory");
     }
     int wrong = fill(ctx, t);
     if (wrong != FILES) {
@@ -108,14 +108,14 @@ int tls_new(const struct tls_files *files, struct tls **out, struct err *e)
 {
     const char *paths[FILES] = {[FILE_CA] = files->ca, [FILE_CERT] = files->cert, [FILE_KEY] = files->key};
     if ((files->cert == NULL) != (files->key == NULL))
-        return err_set(e, ERR_BADARG, "a certificate and its key are needed, not one of them");
+        return err_set(e, ERR_BADARG, "TLS requires both a certificate and its key");
     struct tls *t = calloc(1, sizeof(*t));
     bool has_memory = t != NULL;
     for (int i = 0; has_memory && i < FILES; i++) {
         t->files[i].path = paths[i] != NULL ? strdup(paths[i]) : NULL;
         has_memory = paths[i] == NULL || t->files[i].path != NULL;
     }
-    int rc = has_memory ? 0 : err_set(e, ERR_NOMEM, "no memory for TLS");
+    int rc = has_memory ? 0 : err_set(e, ERR_NOMEM, "cannot start TLS: out of memory");
     if (rc == 0) {
         t->is_insecure = files->is_insecure;
         look(t);
@@ -214,7 +214,7 @@ static ssize_t explain(struct tls_conn *c, int rc, int os_errno, struct err *e)
     }
     long verified = SSL_get_verify_result(c->ssl);
     if (verified != X509_V_OK && !SSL_is_init_finished(c->ssl))
-        return err_set(e, ERR_IO, "its certificate: %s", X509_verify_cert_error_string(verified));
+        return err_set(e, ERR_IO, "invalid peer certificate: %s", X509_verify_cert_error_string(verified));
     return err_set(e, ERR_IO, "TLS: %s", reason());
 }
 

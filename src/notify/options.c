@@ -53,7 +53,7 @@ static int hours_set(const struct option *row, const char *value, void *base, st
         return 0;
     if (strlen(value) != strlen("22:00-07:00") || value[5] != '-' || !minute_parse(value, &hours->from) ||
         !minute_parse(value + 6, &hours->to) || hours->from == hours->to)
-        return err_set(e, ERR_BADARG, "\"%.40s\" should be two times of the day, as 22:00-07:00", value);
+        return err_set(e, ERR_BADARG, "invalid value \"%.40s\": expected a time range, such as 22:00-07:00", value);
     return 0;
 }
 
@@ -69,12 +69,13 @@ static int url_set(const struct option *row, const char *value, void *base, stru
     if (value[0] == '\0')
         return option_text.set(row, value, base, e);
     if (strncmp(value, "http://", 7) != 0 && strncmp(value, "https://", 8) != 0)
-        return err_set(e, ERR_BADARG, "\"%.40s\" should begin with http:// or https://", value);
+        return err_set(e, ERR_BADARG, "invalid URL \"%.40s\": must begin with http:// or https://", value);
     (void)snprintf(host, sizeof(host), "%.*s", (int)len, at + 3);
     if (value[strspn(value, URL_CHARS)] != '\0')
-        return err_set(e, ERR_BADARG, "it has a character that a URL writes as %%XX");
+        return err_set(e, ERR_BADARG, "the URL contains a character that must be encoded as %%XX");
     if (len >= sizeof(host) || option_host(host, &len, &port) != 0)
-        return err_set(e, ERR_BADARG, "it should go on with host or host:port; a user has a key of its own");
+        return err_set(e, ERR_BADARG,
+                       "expected host or host:port after the scheme; put credentials in the user and password options");
     return option_text.set(row, value, base, e);
 }
 
@@ -89,7 +90,9 @@ static int server_set(const struct option *row, const char *value, void *base, s
     else if (strncmp(at, "smtps://", 8) == 0)
         at += 8;
     if (at[0] != '\0' && value[0] != '/' && option_host(at, &len, &port) != 0)
-        return err_set(e, ERR_BADARG, "\"%.60s\" should be host:port, as smtp.example.com:587, or smtps://host", value);
+        return err_set(
+            e, ERR_BADARG,
+            "invalid mail server \"%.60s\": expected host:port, such as smtp.example.com:587, or smtps://host", value);
     return option_text.set(row, value, base, e);
 }
 
@@ -100,7 +103,9 @@ static int address_check(const char *text, struct err *e)
     bool is_good = text[0] != '-';
     for (const char *c = text; *c != '\0'; c++)
         is_good = is_good && *c > ' ' && *c <= '~' && strchr("<>()[]\\,;:\"", *c) == NULL;
-    return is_good ? 0 : err_set(e, ERR_BADARG, "\"%.60s\" should be a mail address, as ops@example.com", text);
+    return is_good ? 0
+                   : err_set(e, ERR_BADARG, "invalid value \"%.60s\": expected a mail address, such as ops@example.com",
+                             text);
 }
 
 static int mail_set(const struct option *row, const char *value, void *base, struct err *e)
@@ -148,16 +153,16 @@ static int verify_keys(const struct draft_section *s, enum config_notify_type ty
         {"to", MAIL, "mail"},
         {"from", MAIL, "mail"},
         {"tls", MAIL, "mail"},
-        {"server", MAIL | LOG, "mail, or syslog"},
-        {"command", MAIL | EXEC, "exec, or mail"},
-        {"user", MAIL | HOOK, "mail, or webhook"},
-        {"password", MAIL | HOOK, "mail, or webhook"},
-        {"password_file", MAIL | HOOK, "mail, or webhook"},
-        {"ca_file", MAIL | HOOK, "mail, or webhook"},
+        {"server", MAIL | LOG, "mail or syslog"},
+        {"command", MAIL | EXEC, "exec or mail"},
+        {"user", MAIL | HOOK, "mail or webhook"},
+        {"password", MAIL | HOOK, "mail or webhook"},
+        {"password_file", MAIL | HOOK, "mail or webhook"},
+        {"ca_file", MAIL | HOOK, "mail or webhook"},
     };
     for (size_t i = 0; i < sizeof(uses) / sizeof(uses[0]); i++)
         if ((uses[i].types & 1 << type) == 0 && draft_value(s, uses[i].key) != NULL)
-            return draft_error(s, uses[i].key, e, "it belongs to type = %s", uses[i].names);
+            return draft_error(s, uses[i].key, e, "only valid with type = %s", uses[i].names);
     return 0;
 }
 
@@ -165,30 +170,31 @@ static int finish(const struct draft_section *s, struct config *c, struct err *e
 {
     const struct config_notify *n = s->values;
     if (draft_value(s, "type") == NULL)
-        return draft_error(s, "type", e, "it must be given: mail, webhook, exec or syslog");
+        return draft_error(s, "type", e, "missing notifier type: expected mail, webhook, exec or syslog");
     if (n->type == CONFIG_NOTIFY_MAIL && n->n_to == 0)
-        return draft_error(s, "to", e, "mail needs somebody who gets it, as ops@example.com");
+        return draft_error(s, "to", e, "type = mail requires a recipient, such as ops@example.com");
     if (n->type == CONFIG_NOTIFY_WEBHOOK && n->url == NULL)
-        return draft_error(s, "url", e, "a webhook needs its address, as https://hooks.example.com/rollcall");
+        return draft_error(s, "url", e, "type = webhook requires a URL, such as https://hooks.example.com/rollcall");
     if (n->type == CONFIG_NOTIFY_EXEC && n->command == NULL)
-        return draft_error(s, "command", e, "exec needs a program, as /usr/local/bin/page-somebody");
+        return draft_error(s, "command", e, "type = exec requires a program, such as /usr/local/bin/page-oncall");
     if (n->server != NULL && (n->server[0] == '/') != (n->type == CONFIG_NOTIFY_SYSLOG))
-        return draft_error(s, "server", e,
-                           "of mail it is a host, as smtp.example.com:587, and of syslog a socket, as /dev/log");
+        return draft_error(
+            s, "server", e,
+            "expected a host for type = mail (smtp.example.com:587) or a socket for type = syslog (/dev/log)");
     if (n->type == CONFIG_NOTIFY_MAIL && n->server != NULL && n->command != NULL)
-        return draft_error(s, "command", e, "server is there, too; which of them takes the mail?");
+        return draft_error(s, "command", e, "cannot be combined with the server option; remove one of them");
     if (n->user != NULL && n->password == NULL && n->password_file == NULL)
-        return draft_error(s, "user", e, "it needs its password, or better password_file");
+        return draft_error(s, "user", e, "requires password or password_file");
     if (n->password != NULL && n->password_file != NULL)
-        return draft_error(s, "password_file", e, "password is there, too");
+        return draft_error(s, "password_file", e, "cannot be combined with the password option");
     if (n->secret != NULL && n->secret_file != NULL)
-        return draft_error(s, "secret_file", e, "secret is there, too");
+        return draft_error(s, "secret_file", e, "cannot be combined with the secret option");
     return verify_keys(s, n->type, e);
 }
 
 static int check_name(const char *name, struct err *e)
 {
-    return option_name_check(name, CONFIG_NOTIFY_NAME_MAX, "a notifier's", e);
+    return option_name_check(name, CONFIG_NOTIFY_NAME_MAX, "a notifier", e);
 }
 
 static int init(const struct draft_section *s, struct config *c, struct err *e)

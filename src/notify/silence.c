@@ -52,7 +52,7 @@ static int set(struct notify *n, const struct notify_silence *x, struct err *e)
     }
     if (s == NULL) {
         if (n->n_silences == SILENCES_MAX)
-            return err_set(e, ERR_LIMIT, "there are %d silences already", SILENCES_MAX);
+            return err_set(e, ERR_LIMIT, "too many alert silences: at most %d", SILENCES_MAX);
         s = calloc(1, sizeof(*s));
         if (s == NULL)
             return err_set(e, ERR_NOMEM, "%s", err_meaning(ERR_NOMEM));
@@ -81,7 +81,8 @@ static int check(const char *service, struct err *e)
         return service_name_check(service, e);
     if (strlen(service) <= SERVICE_NAME_MAX && service[strspn(service, letters)] == '\0')
         return 0;
-    return err_set(e, ERR_BADARG, "\"%.70s\" should be a service, or a pattern, as db-* or *", service);
+    return err_set(e, ERR_BADARG, "invalid value \"%.70s\": expected a service name or a pattern, such as db-* or *",
+                   service);
 }
 
 int notify_silence(struct notify *n, const struct notify_silence *s, const struct loop_time *t, struct err *e)
@@ -89,7 +90,7 @@ int notify_silence(struct notify *n, const struct notify_silence *s, const struc
     char folded[SERVICE_NAME_MAX + 1];
     int rc = check(s->service, e);
     if (rc == 0 && strlen(s->note) > SILENCE_NOTE_MAX)
-        rc = err_set(e, ERR_BADARG, "a note has at most %d bytes", SILENCE_NOTE_MAX);
+        rc = err_set(e, ERR_BADARG, "the note exceeds %d bytes", SILENCE_NOTE_MAX);
     if (rc != 0)
         return rc;
     const struct notify_silence x = {.service = label_fold(s->service, folded),

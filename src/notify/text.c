@@ -23,15 +23,15 @@ static const struct phrase {
     const char *many; /* "web: 12 instances critical", "web, db: 2 down" */
     const char *said; /* "web: web-1 at 10.0.0.5:8080 has failed", in the text */
 } phrases[] = {
-    {NOTICE_EMPTY, "down", "down", "is down: no instance is left"},
+    {NOTICE_EMPTY, "down", "down", "is down: no instance is available"},
     {NOTICE_CRITICAL, "critical", "instances critical", "has failed"},
     {NOTICE_EXPIRED, "lease expired", "leases expired", "has not renewed its lease"},
-    {NOTICE_FLAPPING, "changes too often", "instances change too often", "changes too often and is held back"},
-    {NOTICE_DEGRADED, "in trouble", "troubles of the registry", "is in trouble"},
+    {NOTICE_FLAPPING, "flapping", "instances flapping", "is flapping and temporarily excluded from DNS"},
+    {NOTICE_DEGRADED, "degraded", "server components degraded", "is degraded"},
     {NOTICE_BACK, "up again", "up again", "is up again"},
     {NOTICE_PASSING, "passing again", "instances passing again", "is passing again"},
-    {NOTICE_GONE, "taken away", "taken away", "was taken away while it had failed"},
-    {NOTICE_RESTORED, "well again", "troubles of the registry over", "is well again"},
+    {NOTICE_GONE, "removed", "removed", "was removed while unhealthy"},
+    {NOTICE_RESTORED, "recovered", "server components recovered", "has recovered"},
 };
 #define N_PHRASES (sizeof(phrases) / sizeof(phrases[0]))
 
@@ -239,14 +239,14 @@ static void put_advice(struct buf *out, const struct notify_message *m)
     const char *service = m->n_notices > 0 ? m->notices[0].service : NULL; /* the worst */
     if (m->severity == SEVERITY_INFO || m->n_notices == 0)
         return;
-    buf_puts(out, "\nMore: rollcall ");
+    buf_puts(out, "\nDetails: rollcall ");
     if (service == NULL) {
         buf_puts(out, "status\n");
         return;
     }
     buf_puts(out, "ls ");
     put_clean(out, service);
-    buf_puts(out, "\nQuiet while you work on it: rollcall silence ");
+    buf_puts(out, "\nTo silence these alerts: rollcall silence ");
     put_clean(out, service);
     buf_puts(out, " 2h\n");
 }
@@ -258,7 +258,7 @@ void notify_text(const struct notify_message *m, size_t max, struct buf *out)
     char summary[NOTIFY_SUMMARY_MAX], time[CLOCK_TEXT_MAX];
     buf_printf(out, "%s\n\n", notify_summary(m, summary));
     if (m->is_test)
-        buf_puts(out, "Nothing has happened: somebody wanted to know whether this arrives.\n");
+        buf_puts(out, "This is a test notification. No action is required.\n");
     for (enum notice_kind k = 0; k <= NOTICE_RESTORED; k++)
         n_all += m->n_by_kind[k];
     for (size_t i = 0; i < n_listed; i++)

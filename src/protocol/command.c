@@ -24,57 +24,60 @@
 
 /* RENEW first: it is what a busy server hears, and the table is searched from the top. */
 static const struct command table[] = {
-    {"RENEW", 3, 3, 0, "<service> <id>", "renews a lease; answers its seconds, -NOLEASE if there is none",
-     command_renew},
+    {"RENEW", 3, 3, 0, "<service> <id>",
+     "renews a lease; returns its duration in seconds, or -NOLEASE if the instance is not registered", command_renew},
     {"PASS", 5, 7, COMMAND_OPEN | COMMAND_QUIET, "<number> RENEW|REPORT ...",
-     "a request that another node has passed on", command_pass},
+     "runs a request proxied by another cluster node (internal)", command_pass},
     {"REGISTER", 4, ANY_NUMBER, 0, "<service> <address> <port>" REGISTER_OPTIONS(USAGE_ONE, USAGE_MANY),
-     "registers an instance, or replaces it; answers its id, lease seconds and revision", command_register},
+     "registers or replaces an instance; returns its id, lease seconds and revision", command_register},
     {"DEREGISTER", 3, 5, 0, "<service> <id> [HOLD duration]",
-     "removes an instance; HOLD keeps the id from registering again meanwhile", command_deregister},
+     "removes an instance; HOLD blocks re-registration of the id for that duration", command_deregister},
     {"DRAIN", 3, 4, 0, "<service> <id> [OFF]",
-     "takes an instance out of the answers; answers the seconds until it is safe to stop", command_drain},
+     "removes an instance from DNS responses; returns the seconds until it is safe to stop", command_drain},
     {"REPORT", 4, 5, 0, "<service> <id> PASSING|WARNING|CRITICAL [note]",
-     "the heartbeat of a ttl check; decides at once", command_report},
+     "reports the status of a ttl (heartbeat) check; takes effect immediately", command_report},
     {"PICK", 2, 6, COMMAND_READS | COMMAND_COPY, "<service> [TAG t] [PORT name]",
-     "one instance, balanced as DNS would: its address, port and id", command_pick},
-    {"LIST", 1, 3, COMMAND_READS | COMMAND_COPY, "[<service>] [CONSISTENT]", "the services, or the instances of one",
-     command_list},
-    {"REGIONS", 2, 2, COMMAND_READS | COMMAND_COPY, "<service>",
-     "by which regions the clients of each region are answered", command_regions},
+     "selects one instance with the same load balancing as DNS; returns its address, port and id", command_pick},
+    {"LIST", 1, 3, COMMAND_READS | COMMAND_COPY, "[<service>] [CONSISTENT]",
+     "lists all services, or the instances of one service", command_list},
+    {"REGIONS", 2, 2, COMMAND_READS | COMMAND_COPY, "<service>", "shows which regions serve the clients of each region",
+     command_regions},
     {"WATCH", 1, 5, COMMAND_READS | COMMAND_COPY, "[<service>|*] [EVENTS] [FROM revision]",
-     "a stream of changes, after a snapshot or from a revision on; or of what EVENTS shows", command_watch},
-    {"SUBSCRIBE", 2, ANY_NUMBER, COMMAND_READS | COMMAND_COPY, "<service>|* ...", "changes as Redis messages",
-     command_subscribe},
-    {"UNSUBSCRIBE", 1, ANY_NUMBER, COMMAND_READS, "[<service>|* ...]", "ends subscriptions", command_unsubscribe},
+     "streams changes, starting with a snapshot or at a revision; EVENTS streams alerts instead", command_watch},
+    {"SUBSCRIBE", 2, ANY_NUMBER, COMMAND_READS | COMMAND_COPY, "<service>|* ...",
+     "subscribes to changes of services as Redis Pub/Sub messages", command_subscribe},
+    {"UNSUBSCRIBE", 1, ANY_NUMBER, COMMAND_READS, "[<service>|* ...]", "cancels subscriptions", command_unsubscribe},
     {"PSUBSCRIBE", 2, ANY_NUMBER, COMMAND_READS | COMMAND_COPY, "<pattern> ...",
-     "changes of services whose name matches a pattern", command_psubscribe},
-    {"PUNSUBSCRIBE", 1, ANY_NUMBER, COMMAND_READS, "[<pattern> ...]", "ends subscriptions of patterns",
+     "subscribes to changes of services whose name matches a pattern", command_psubscribe},
+    {"PUNSUBSCRIBE", 1, ANY_NUMBER, COMMAND_READS, "[<pattern> ...]", "cancels pattern subscriptions",
      command_punsubscribe},
     {"NOTIFY", 1, 3, COMMAND_READS, "[TEST name]",
-     "who is told of failures; TEST sends one of them a sample and answers what came of it", command_notify},
-    {"EVENTS", 1, 4, COMMAND_READS, "[<service>] [COUNT n]", "what has failed and what is well again, the newest last",
+     "lists the notifiers; TEST sends a test notification and returns the result", command_notify},
+    {"EVENTS", 1, 4, COMMAND_READS, "[<service>] [COUNT n]", "lists recent alerts and recoveries, oldest first",
      command_events},
     {"SILENCE", 1, 4, 0, "[<service>|<pattern> <duration> [note]]",
-     "nobody is told of a service for that time; 0 ends it; without words: what is silent", command_silence},
-    {"PING", 1, 2, 0, "[message]", "answers PONG or the message", command_ping},
-    {"AUTH", 2, 3, COMMAND_OPEN, "[default] <password>", "opens a server that has a password", command_auth},
+     "silences a service's alerts; a duration of 0 ends the silence; without arguments, lists silences",
+     command_silence},
+    {"PING", 1, 2, 0, "[message]", "returns PONG or the message", command_ping},
+    {"AUTH", 2, 3, COMMAND_OPEN, "[default] <password>", "authenticates the connection", command_auth},
     {"HELLO", 1, ANY_NUMBER, COMMAND_OPEN, "[2|3 [AUTH default password] [SETNAME name]]",
-     "chooses RESP2 or RESP3 and shows who answers", command_hello},
-    {"INFO", 1, 2, COMMAND_READS, "[section]", "figures, as key:value text", command_info_verb},
-    {"HELP", 1, 2, 0, "[verb]", "the verbs, or the usage of one", command_help},
-    {"QUIT", 1, 1, COMMAND_OPEN, "", "ends the connection", command_quit},
-    {"ECHO", 2, 2, COMMAND_QUIET | COMMAND_BINARY, "message",
-     "answers the message; redis-cli --pipe finds its end by it", command_echo},
-    {"RESET", 1, 1, COMMAND_OPEN | COMMAND_QUIET, "", "makes the connection as new", command_reset},
+     "selects RESP2 or RESP3 and returns server information", command_hello},
+    {"INFO", 1, 2, COMMAND_READS, "[section]", "returns server status and metrics as key:value lines",
+     command_info_verb},
+    {"HELP", 1, 2, 0, "[command]", "lists the commands, or shows the usage of one", command_help},
+    {"QUIT", 1, 1, COMMAND_OPEN, "", "closes the connection", command_quit},
+    {"ECHO", 2, 2, COMMAND_QUIET | COMMAND_BINARY, "message", "returns the message; required by redis-cli --pipe",
+     command_echo},
+    {"RESET", 1, 1, COMMAND_OPEN | COMMAND_QUIET, "", "resets the connection to its initial state", command_reset},
     {"CLIENT", 2, ANY_NUMBER, COMMAND_QUIET, "ID|GETNAME|SETNAME name|SETINFO key value",
-     "the connection's name and number", command_client_verb},
-    {"SELECT", 2, 2, COMMAND_QUIET, "0", "there is one database", command_select},
-    {"CONFIG", 2, ANY_NUMBER, COMMAND_QUIET, "GET pattern", "what Redis tools ask before they start", command_config},
+     "gets or sets the connection's name, or returns its ID", command_client_verb},
+    {"SELECT", 2, 2, COMMAND_QUIET, "0", "selects database 0, the only one (for Redis clients)", command_select},
+    {"CONFIG", 2, ANY_NUMBER, COMMAND_QUIET, "GET pattern", "returns the settings that Redis tools query at startup",
+     command_config},
     {"NODE", 3, 3, COMMAND_OPEN | COMMAND_QUIET | COMMAND_READS, "<name> <token>",
-     "another node of the cluster introduces itself", command_node},
-    {"COMMAND", 1, ANY_NUMBER, COMMAND_QUIET, "[COUNT|LIST|INFO [verb ...]|DOCS [verb ...]]",
-     "this table, for Redis clients", command_command},
+     "authenticates another cluster node (internal)", command_node},
+    {"COMMAND", 1, ANY_NUMBER, COMMAND_QUIET, "[COUNT|LIST|INFO [command ...]|DOCS [command ...]]",
+     "describes the commands in the format that Redis clients expect", command_command},
 };
 #define TABLE_LEN (sizeof(table) / sizeof(table[0]))
 
@@ -170,14 +173,15 @@ static enum command_outcome unknown(struct command_call *call)
         nearest_offer(&near, table[i].name);
     name = nearest_best(&near);
     if (name != NULL)
-        return command_fail(call, ERR_BADARG, "unknown verb \"%.*s\"; did you mean %s?", WORD_SHOWN, verb->text, name);
-    return command_fail(call, ERR_BADARG, "unknown verb \"%.*s\"; HELP lists the verbs", WORD_SHOWN, verb->text);
+        return command_fail(call, ERR_BADARG, "unknown command \"%.*s\"; did you mean %s?", WORD_SHOWN, verb->text,
+                            name);
+    return command_fail(call, ERR_BADARG, "unknown command \"%.*s\"; HELP lists the commands", WORD_SHOWN, verb->text);
 }
 
 static enum command_outcome wrong_number(const struct command *cmd, struct command_call *call)
 {
     size_t given = call->argc - 1;
-    return command_fail(call, ERR_BADARG, "%s does not take %zu argument%s: %s %s", cmd->name, given,
+    return command_fail(call, ERR_BADARG, "%s does not take %zu argument%s; usage: %s %s", cmd->name, given,
                         given == 1 ? "" : "s", cmd->name, cmd->usage);
 }
 
@@ -187,11 +191,11 @@ static bool may_run(const struct command *cmd, struct command_call *call)
     const struct command_client *client = call->client;
 
     if ((cmd->flags & COMMAND_OPEN) == 0 && client->is_node)
-        (void)command_fail(call, ERR_NOAUTH, "a node of the cluster may only PASS requests on");
+        (void)command_fail(call, ERR_NOAUTH, "only PASS is allowed on a connection between cluster nodes");
     else if ((cmd->flags & COMMAND_OPEN) == 0 && !client->is_authenticated && call->server->password != NULL)
-        (void)command_fail(call, ERR_NOAUTH, "this server wants a password: AUTH <password>");
+        (void)command_fail(call, ERR_NOAUTH, "authentication required: send AUTH <password>");
     else if ((cmd->flags & COMMAND_COPY) != 0 && call->server->is_starting)
-        (void)command_fail(call, ERR_UNAVAILABLE, "this node is starting: it does not know yet what is registered");
+        (void)command_fail(call, ERR_UNAVAILABLE, "this node is starting and has not loaded the registry yet");
     else
         return true;
     return false;

@@ -27,12 +27,12 @@ static bool authenticate(struct command_call *call, const struct resp_arg *user,
     const char *password = call->server->password;
 
     if (password == NULL) {
-        (void)command_fail(call, ERR_BADARG, "this server has no password: leave AUTH out");
+        (void)command_fail(call, ERR_BADARG, "this server has no password; omit AUTH");
         return false;
     }
     if ((user != NULL && !command_is(user, "default")) || !is_password(password, given)) {
         call->client->auth_failures++;
-        (void)command_fail(call, ERR_NOAUTH, "the password is wrong (the only user is \"default\")");
+        (void)command_fail(call, ERR_NOAUTH, "invalid password or user (the only user is \"default\")");
         return false;
     }
     call->client->is_authenticated = true;
@@ -59,7 +59,8 @@ static bool name_is_good(const struct resp_arg *name)
 static bool set_name(struct command_call *call, const struct resp_arg *name)
 {
     if (!name_is_good(name)) {
-        (void)command_fail(call, ERR_BADARG, "a connection's name has at most %d printable bytes and no blanks",
+        (void)command_fail(call, ERR_BADARG,
+                           "invalid connection name: expected at most %d printable bytes without spaces",
                            CLIENT_NAME_MAX - 1);
         return false;
     }
@@ -108,7 +109,7 @@ enum command_outcome command_hello(struct command_call *call)
     if (auth != NULL && !authenticate(call, &auth[0], &auth[1]))
         return COMMAND_REPLIED;
     if (call->server->password != NULL && !call->client->is_authenticated)
-        return command_fail(call, ERR_NOAUTH, "this server wants a password: HELLO 3 AUTH default <password>");
+        return command_fail(call, ERR_NOAUTH, "authentication required: send HELLO 3 AUTH default <password>");
     if (name != NULL && !set_name(call, name))
         return COMMAND_REPLIED;
     call->client->is_resp3 = call->reply.is_resp3 = is_resp3;
@@ -159,7 +160,7 @@ enum command_outcome command_echo(struct command_call *call)
 
 enum command_outcome command_select(struct command_call *call)
 {
-    return command_is(&call->argv[1], "0") ? command_ok(call) : command_bad_word(call, 1, "0: there is one database");
+    return command_is(&call->argv[1], "0") ? command_ok(call) : command_bad_word(call, 1, "0, the only database");
 }
 
 enum command_outcome command_reset(struct command_call *call)

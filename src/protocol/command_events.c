@@ -91,7 +91,8 @@ enum command_outcome command_silence(struct command_call *call)
     if (call->argc == 1)
         return list_silences(call);
     if (call->argc == 2)
-        return command_fail(call, ERR_BADARG, "for how long? SILENCE %.64s 2h; 0 ends a silence", call->argv[1].text);
+        return command_fail(call, ERR_BADARG, "missing duration; example: SILENCE %.64s 2h (0 ends a silence)",
+                            call->argv[1].text);
     if (duration_parse(call->argv[2].text, &ms) != 0 || ms > SILENCE_MS_MAX)
         return command_bad_word(call, 2, "a duration of at most a year, such as 2h; 0 ends a silence");
     const struct notify_silence x = {.service = call->argv[1].text,

@@ -21,7 +21,7 @@ static void no_section(struct command_call *call, const struct buf *sections)
     for (size_t i = 0, len = 0; i < INFO_SECTIONS && len < sizeof(list); i++)
         if (sections[i].len > 0)
             len += (size_t)snprintf(list + len, sizeof(list) - len, "%s%s", len > 0 ? ", " : "", info_section_names[i]);
-    (void)command_fail(call, ERR_BADARG, "INFO has no section \"%.*s\" here; it has %s", SHOWN,
+    (void)command_fail(call, ERR_BADARG, "unknown INFO section \"%.*s\"; available sections: %s", SHOWN,
                        call->argc > 1 ? call->argv[1].text : "all", list);
 }
 
@@ -77,7 +77,8 @@ static void write_line(struct resp_writer *w, const char *fmt, ...)
 static enum command_outcome help_verb(struct command_call *call, const struct command *cmd)
 {
     if (cmd == NULL)
-        return command_fail(call, ERR_BADARG, "there is no verb \"%.*s\"; HELP lists them", SHOWN, call->argv[1].text);
+        return command_fail(call, ERR_BADARG, "unknown command \"%.*s\"; HELP lists the commands", SHOWN,
+                            call->argv[1].text);
     resp_array(&call->reply, 2);
     write_line(&call->reply, "%s %s", cmd->name, cmd->usage);
     write_line(&call->reply, "    %s", cmd->help);
@@ -203,9 +204,9 @@ enum command_outcome command_config(struct command_call *call)
     size_t n = 0;
 
     if (!command_is(&call->argv[1], "GET") || call->argc != 3)
-        return command_fail(call, ERR_BADARG,
-                            "only CONFIG GET pattern is answered; options are in the server's configuration file, "
-                            "SIGHUP reads it again");
+        return command_fail(
+            call, ERR_BADARG,
+            "only CONFIG GET pattern is supported; to change an option, edit the configuration file and send SIGHUP");
     for (size_t i = 0; i < 3; i++)
         n += matches[i] = fnmatch(call->argv[2].text, values[i][0], 0) == 0;
     resp_map(&call->reply, n);

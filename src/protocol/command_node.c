@@ -14,15 +14,14 @@ enum command_outcome command_node(struct command_call *call)
     const char *token;
 
     if (cluster == NULL)
-        return command_fail(call, ERR_BADARG, "this server is no node of a cluster");
+        return command_fail(call, ERR_BADARG, "this server is not part of a cluster");
     if (!cluster->knows_token(cluster->arg, call->argv[2].text)) {
         call->client->auth_failures++;
-        return command_fail(call, ERR_NOAUTH, "this is not the process that has this token");
+        return command_fail(call, ERR_NOAUTH, "invalid node authentication token");
     }
     token = cluster->token_of(cluster->arg, call->argv[1].text);
     if (token == NULL)
-        return command_fail(call, ERR_UNAVAILABLE, "there is no node \"%.60s\" that this one knows of",
-                            call->argv[1].text);
+        return command_fail(call, ERR_UNAVAILABLE, "unknown cluster node \"%.60s\"", call->argv[1].text);
     call->client->is_node = true;
     resp_text(&call->reply, token);
     return COMMAND_REPLIED;
@@ -47,13 +46,14 @@ enum command_outcome command_pass(struct command_call *call)
     uint64_t number;
 
     if (!call->client->is_node)
-        return command_fail(call, ERR_NOAUTH, "only nodes of the cluster pass requests on: NODE <name> <token>");
+        return command_fail(call, ERR_NOAUTH,
+                            "PASS is reserved for cluster nodes authenticated with NODE <name> <token>");
     if (!command_number(&call->argv[1], &number) || number > PASSED_NUMBER_MAX)
         return command_bad_word(call, 1, "a number of at most 24 bits");
     resp_array(&call->reply, 2);
     resp_int(&call->reply, number);
     if (cmd == NULL)
-        return command_fail(call, ERR_BADARG, "only RENEW and REPORT are passed on");
+        return command_fail(call, ERR_BADARG, "only RENEW and REPORT can be proxied with PASS");
     call->argv += 2;
     call->argc -= 2;
     if (cmd->run(call) != COMMAND_EVENT)

@@ -25,11 +25,11 @@ static void list(struct command_call *call)
 enum command_outcome command_notify(struct command_call *call)
 {
     if (call->server->notifiers == NULL)
-        return command_fail(call, ERR_UNAVAILABLE, "this server tells nobody");
+        return command_fail(call, ERR_UNAVAILABLE, "notifications are not available on this server");
     if (call->argc > 1 && !command_is(&call->argv[1], "TEST"))
         return command_bad_word(call, 1, "TEST");
     if (call->argc == 2)
-        return command_fail(call, ERR_BADARG, "TEST needs the name of a section [notify NAME]");
+        return command_fail(call, ERR_BADARG, "NOTIFY TEST requires the name of a [notify NAME] section");
     if (call->argc > 1)
         return COMMAND_TEST;
     list(call);

@@ -20,7 +20,7 @@ static bool pick_options(struct command_call *call, const char **tag, const char
         }
         if (*to != NULL || i + 1 == call->argc) {
             (void)command_fail(call, ERR_BADARG, "argument %zu: %s %s", i, call->argv[i].text,
-                               *to != NULL ? "is given twice" : "lacks its value");
+                               *to != NULL ? "is given twice" : "requires a value");
             return false;
         }
         *to = call->argv[i + 1].text;

@@ -26,12 +26,13 @@ enum command_outcome command_watch(struct command_call *call)
     if (from_at != 0 && !command_is(&call->argv[from_at], "FROM"))
         return command_bad_word(call, from_at, "FROM, followed by a revision");
     if (from_at != 0 && !command_number(&call->argv[from_at + 1], &from))
-        return command_bad_word(call, from_at + 1, "a revision: the number of the last frame you have");
+        return command_bad_word(call, from_at + 1, "the revision number of the last change received");
     if (service != NULL && service_name_check(service, &e) != 0)
         return command_fail_err(call, &e);
     if (watch_is_subscription(call->client->watch))
-        return command_fail(call, ERR_BADARG,
-                            "this connection has subscriptions: WATCH on another one, or UNSUBSCRIBE first");
+        return command_fail(
+            call, ERR_BADARG,
+            "cannot WATCH on a connection with subscriptions; use another connection, or UNSUBSCRIBE first");
     if ((of_events ? watch_new_events(call->server, service, from, &watch)
                    : watch_new(call->server, service, from_at != 0 ? &from : NULL, &watch)) != 0)
         return no_memory(call);
@@ -45,7 +46,7 @@ enum command_outcome command_watch(struct command_call *call)
 static bool pattern_check(const struct resp_arg *a, struct err *e)
 {
     if (a->len == 0 || a->len > SERVICE_NAME_MAX)
-        return err_set(e, ERR_BADARG, "a pattern has 1 to %d bytes, such as web-*", SERVICE_NAME_MAX) == 0;
+        return err_set(e, ERR_BADARG, "invalid pattern: expected 1 to %d bytes, such as web-*", SERVICE_NAME_MAX) == 0;
     return true;
 }
 
@@ -75,7 +76,7 @@ static enum command_outcome subscribe(struct command_call *call, bool is_pattern
         if (!(is_pattern ? pattern_check(&call->argv[i], &e) : channel_check(&call->argv[i], &e)))
             return command_fail(call, ERR_BADARG, "argument %zu: %s", i, e.text);
     if (c->watch != NULL && !watch_is_subscription(c->watch))
-        return command_fail(call, ERR_BADARG, "this connection has a WATCH: subscribe on another one");
+        return command_fail(call, ERR_BADARG, "cannot subscribe while WATCH is active; use another connection");
     if (c->watch == NULL && watch_new_subscription(call->server, &c->watch) != 0)
         return no_memory(call);
     for (size_t i = 1; i < call->argc && r == 0; i++) {
@@ -84,7 +85,7 @@ static enum command_outcome subscribe(struct command_call *call, bool is_pattern
             confirm(call, is_pattern ? "psubscribe" : "subscribe", call->argv[i].text);
     }
     if (r == ERR_LIMIT)
-        return command_fail(call, ERR_LIMIT, "a connection may have %d subscriptions", WATCH_CHANNELS_MAX);
+        return command_fail(call, ERR_LIMIT, "too many subscriptions: at most %d per connection", WATCH_CHANNELS_MAX);
     return r != 0 ? no_memory(call) : COMMAND_REPLIED;
 }
 

@@ -34,9 +34,10 @@ static enum command_outcome register_unknown(struct command_call *call, size_t a
         nearest_offer(&near, attribute_table[i].keyword);
     }
     if (nearest_best(&near) != NULL)
-        return command_fail(call, ERR_BADARG, "argument %zu: REGISTER has no \"%.*s\"; did you mean %s?", at, SHOWN,
-                            call->argv[at].text, nearest_best(&near));
-    return command_fail(call, ERR_BADARG, "argument %zu: \"%.*s\" should be %s", at, SHOWN, call->argv[at].text, names);
+        return command_fail(call, ERR_BADARG, "argument %zu: unknown REGISTER option \"%.*s\"; did you mean %s?", at,
+                            SHOWN, call->argv[at].text, nearest_best(&near));
+    return command_fail(call, ERR_BADARG, "argument %zu: unknown REGISTER option \"%.*s\"; expected %s", at, SHOWN,
+                        call->argv[at].text, names);
 }
 
 /* The options from argv[4] on. Returns false after it has replied. */
@@ -57,7 +58,7 @@ static bool register_parse(struct command_call *call, struct register_words *w)
         const struct attribute *opt = &attribute_table[o];
         next = i + 1 + (opt->type == ATTR_FLAG ? 0 : opt->type == ATTR_MAP ? 2 : 1);
         if (next > call->argc) {
-            (void)command_fail(call, ERR_BADARG, "argument %zu: %s lacks its value: %s", i, opt->keyword, opt->usage);
+            (void)command_fail(call, ERR_BADARG, "argument %zu: %s requires a value: %s", i, opt->keyword, opt->usage);
             return false;
         }
         if (attribute_input(&w->in, o) != NULL) {
@@ -135,7 +136,7 @@ enum command_outcome command_deregister(struct command_call *call)
     if (call->argc > 3 && !command_is(&call->argv[3], "HOLD"))
         return command_bad_word(call, 3, "HOLD");
     if (call->argc == 4)
-        return command_fail(call, ERR_BADARG, "argument 3: HOLD lacks its value: HOLD duration");
+        return command_fail(call, ERR_BADARG, "argument 3: HOLD requires a value: HOLD duration");
     if (call->argc > 4 && (duration_parse(call->argv[4].text, &hold_ms) != 0 || hold_ms > o->lease_max_ms))
         return command_fail(call, ERR_BADARG, "HOLD \"%.*s\" must be a duration of at most %s", SHOWN,
                             call->argv[4].text, duration_format(o->lease_max_ms, high));

@@ -70,7 +70,7 @@ static int read_word(struct resp_progress *p, char *data, size_t len, size_t max
         return ERR_MORE;
     }
     if (data[*at] != '$')
-        return err_set(e, ERR_FORMAT, "framing: byte 0x%02x where '$' and the length of a word should be",
+        return err_set(e, ERR_FORMAT, "framing: unexpected byte 0x%02x; expected '$' and an argument length",
                        (unsigned char)data[*at]);
     r = read_header(data, len, at, &n);
     if (r == ERR_MORE) {
@@ -78,7 +78,7 @@ static int read_word(struct resp_progress *p, char *data, size_t len, size_t max
         return r;
     }
     if (r != 0 || n < 0)
-        return err_set(e, ERR_FORMAT, "framing: '$' must be followed by the length of a word and CR LF");
+        return err_set(e, ERR_FORMAT, "framing: '$' must be followed by the argument length and CR LF");
     if ((size_t)n + 2 > max || *at > max - (size_t)n - 2)
         return too_long(max, e);
     if (len - *at < (size_t)n + 2) {
@@ -89,7 +89,7 @@ static int read_word(struct resp_progress *p, char *data, size_t len, size_t max
     out->len = (size_t)n;
     *at += (size_t)n + 2;
     if (out->text[n] != '\r' || out->text[n + 1] != '\n')
-        return err_set(e, ERR_FORMAT, "framing: a word of %ld bytes must be followed by CR LF", n);
+        return err_set(e, ERR_FORMAT, "framing: an argument of %ld bytes must be followed by CR LF", n);
     return 0;
 }
 
@@ -105,9 +105,10 @@ static int parse_array(struct resp_progress *p, char *data, size_t len, size_t m
         return r;
     }
     if (r != 0)
-        return err_set(e, ERR_FORMAT, "framing: '*' must be followed by the number of words and CR LF");
+        return err_set(e, ERR_FORMAT, "framing: '*' must be followed by the number of arguments and CR LF");
     if (n > RESP_ARGS_MAX)
-        return err_set(e, ERR_LIMIT, "%ld words are more than the %d that a request may have", n, RESP_ARGS_MAX);
+        return err_set(e, ERR_LIMIT, "too many arguments in the request: %ld, at most %d are allowed", n,
+                       RESP_ARGS_MAX);
     for (long i = 0; i < n; i++) {
         r = read_word(p, data, len, max, &at, &rq->args[i], e);
         if (r != 0)
@@ -194,7 +195,7 @@ static int split_line(const char *line, size_t len, struct resp_request *rq, str
         if (s == end)
             return 0;
         if (rq->n == RESP_ARGS_MAX)
-            return err_set(e, ERR_LIMIT, "a request may have at most %d words", RESP_ARGS_MAX);
+            return err_set(e, ERR_LIMIT, "too many arguments in the request: at most %d", RESP_ARGS_MAX);
         s = copy_word(s, end, &w);
         if (s == NULL)
             return err_set(e, ERR_BADARG, "unbalanced quotes: word %zu must end with the quote that opened it",
@@ -245,7 +246,7 @@ int resp_terminate(struct resp_request *rq, bool is_text, struct err *e)
     for (size_t i = 0; i < rq->n; i++) {
         struct resp_arg *a = &rq->args[i];
         if (is_text && memchr(a->text, '\0', a->len) != NULL)
-            return err_set(e, ERR_BADARG, "word %zu holds a NUL byte; text is wanted", i + 1);
+            return err_set(e, ERR_BADARG, "word %zu of the request contains a NUL byte", i + 1);
         a->text[a->len] = '\0';
     }
     return 0;

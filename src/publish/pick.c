@@ -167,7 +167,7 @@ int publish_pick(struct publisher *p, const struct publish_wanted *w, struct pub
     char label[TAG_MAX + 1], port_label[TAG_MAX + 1];
     struct service *s = registry_service(p->registry, w->service);
     if (s == NULL)
-        return err_set(e, ERR_NOTFOUND, "there is no service \"%s\"", w->service);
+        return err_set(e, ERR_NOTFOUND, "unknown service \"%s\"", w->service);
     struct pub_service *ps = s->publish;
     struct candidates c = {.service = s};
     struct pub_name *n = ps != NULL ? ps->self : NULL;

@@ -253,8 +253,8 @@ static void add_ede(struct publisher *p)
     bool is_starting = m->n_registered > 0 && m->n_starting == m->n_registered;
     char *text = (char *)s->ede + 6;
     size_t cap = sizeof(s->ede) - 6;
-    int len = m->n_served > 0 ? snprintf(text, cap, "guard: %u registered, %u passing, %u served", m->n_registered,
-                                         m->n_passing, m->n_served)
+    int len = m->n_served > 0 ? snprintf(text, cap, "protection mode: %u registered, %u passing, %u served",
+                                         m->n_registered, m->n_passing, m->n_served)
               : is_starting   ? snprintf(text, cap, "%u starting", m->n_registered)
                               : snprintf(text, cap, "%u registered, 0 served", m->n_registered);
     wire_put16(s->ede, DNS_OPTION_EDE);

@@ -62,10 +62,10 @@ static bool is_mapped(const uint8_t *v6)
 static int check(const struct address *a, const char *text, struct err *e)
 {
     if ((a->has_v4 && !is_of_one_v4(a->v4)) || (a->has_v6 && !is_of_one_v6(a->v6)))
-        return err_set(e, ERR_BADARG, "address \"%.64s\": nobody can connect to it; give the address of one machine",
-                       text);
+        return err_set(e, ERR_BADARG, "invalid address \"%.64s\": expected the unicast address of a host", text);
     if (a->has_v6 && is_mapped(a->v6))
-        return err_set(e, ERR_BADARG, "address \"%.64s\": write an IPv4 address in its own form", text);
+        return err_set(e, ERR_BADARG, "invalid address \"%.64s\": use plain IPv4 instead of an IPv4-mapped address",
+                       text);
     return 0;
 }
 
@@ -98,7 +98,7 @@ int address_parse(const char *text, struct address *out, struct err *e)
     if (!is_good)
         return err_set(
             e, ERR_BADARG,
-            "address \"%.64s\": an IPv4 address, an IPv6 address, both as v4,v6, or the name of a host is expected",
+            "invalid address \"%.64s\": expected an IPv4 address, an IPv6 address, both as v4,v6, or a host name",
             text);
     return check(out, text, e);
 }

@@ -113,7 +113,8 @@ static int reject_option(enum check_type type, const char *word, struct err *e)
     for (size_t i = 0, len = 0; i < N_OPTIONS && len < sizeof(known); i++)
         if (has_traits(type, option_rows[i].traits))
             len += (size_t)snprintf(known + len, sizeof(known) - len, "%s%s", len == 0 ? "" : ", ", option_rows[i].key);
-    return err_set(e, ERR_BADARG, "check: \"%.32s\" is no option of %s checks; they know %s, each as key=value", word,
+    return err_set(e, ERR_BADARG,
+                   "check: unknown option \"%.32s\" for %s checks; valid options are %s, each as key=value", word,
                    check_type_name(type), known);
 }
 
@@ -131,7 +132,7 @@ static int parse_option(char *word, bool seen[N_OPTIONS], char **room, struct ch
             return err_set(e, ERR_BADARG, "check: %s is given twice", row->key);
         seen[i] = true;
         if (!parse_value(row, value, &n) || n < row->min || n > row->max)
-            return err_set(e, ERR_BADARG, "check: %s=%.32s: %s is expected", row->key, value, row->expected);
+            return err_set(e, ERR_BADARG, "check: invalid %s=%.32s: expected %s", row->key, value, row->expected);
         set_option(s, row, (uint32_t)n, row->kind == VALUE_STRING ? keep(room, value, strlen(value)) : NULL);
         return 0;
     }
@@ -162,8 +163,8 @@ static int parse_url(const char *word, const char *rest, char **room, struct che
 {
     const char *at = parse_host(rest, room, s);
     if (at == NULL)
-        return err_set(e, ERR_BADARG, "check \"%.128s\": a host name, an IPv4 address or [IPv6] is expected after ://",
-                       word);
+        return err_set(e, ERR_BADARG,
+                       "invalid check \"%.128s\": expected a host name, an IPv4 address or [IPv6] after ://", word);
     if (*at == ':') {
         char digits[8] = "";
         size_t len = strcspn(++at, "/");
@@ -171,16 +172,18 @@ static int parse_url(const char *word, const char *rest, char **room, struct che
         if (len < sizeof(digits))
             memcpy(digits, at, len);
         if (!parse_plain(digits, &port) || port == 0 || port > UINT16_MAX)
-            return err_set(e, ERR_BADARG, "check \"%.128s\": a port from 1 to 65535 is expected after the colon", word);
+            return err_set(e, ERR_BADARG, "invalid check \"%.128s\": expected a port from 1 to 65535 after the colon",
+                           word);
         s->port = (uint16_t)port;
         at += len;
     }
     const struct check_type_row *type = &type_rows[s->type];
     if (*at != '\0' && (*at != '/' || type->path_usage[0] == '\0'))
-        return err_set(e, ERR_BADARG, "check \"%.128s\": %s://[host][:port]%s is expected", word, type->name,
+        return err_set(e, ERR_BADARG, "invalid check \"%.128s\": expected %s://[host][:port]%s", word, type->name,
                        type->path_usage);
     if (strlen(at) >= CHECK_PATH_MAX)
-        return err_set(e, ERR_LIMIT, "check \"%.64s...\": the path has more than %d bytes", word, CHECK_PATH_MAX - 1);
+        return err_set(e, ERR_LIMIT, "invalid check \"%.64s...\": the path has more than %d bytes", word,
+                       CHECK_PATH_MAX - 1);
     if (has_traits(s->type, GRPC) && *at != '\0')
         at++; /* a service is a name, not a path */
     if (*at != '\0')
@@ -196,7 +199,8 @@ static int parse_script(const char *word, const char *name, char **room, struct 
     if (len == 0 || len > CHECK_SCRIPT_NAME_MAX || name[len] != '\0')
         return err_set(
             e, ERR_BADARG,
-            "check \"%.80s\": script:NAME is expected, the name of a [script NAME] section of the configuration", word);
+            "invalid check \"%.80s\": expected script:NAME, the name of a [script NAME] section of the configuration",
+            word);
     s->script = keep(room, name, len);
     return 0;
 }
@@ -216,7 +220,8 @@ static int parse_type(const char *word, char **room, struct check_spec *s, struc
     }
     return err_set(
         e, ERR_BADARG,
-        "check \"%.64s\": http(s)://..., tcp://..., grpc(s)://..., script:NAME or \"ttl DURATION\" is expected", word);
+        "invalid check \"%.64s\": expected http(s)://..., tcp://..., grpc(s)://..., script:NAME or \"ttl DURATION\"",
+        word);
 }
 
 /* ── the whole ── */
@@ -228,19 +233,20 @@ static int fold_text(const char *text, char out[CHECK_SPEC_TEXT_MAX], struct err
     for (; *text != '\0'; text++) {
         bool is_blank = *text == ' ' || *text == '\t';
         if (!is_blank && (*text < '!' || *text > '~'))
-            return err_set(e, ERR_BADARG, "check: printable ASCII is expected");
+            return err_set(e, ERR_BADARG, "invalid check: expected printable ASCII");
         if (is_blank && (len == 0 || out[len - 1] == ' '))
             continue;
         if (len + 1 >= CHECK_SPEC_TEXT_MAX)
-            return err_set(e, ERR_LIMIT, "check: more than %d bytes", CHECK_SPEC_TEXT_MAX - 1);
+            return err_set(e, ERR_LIMIT, "invalid check: more than %d bytes", CHECK_SPEC_TEXT_MAX - 1);
         out[len++] = is_blank ? ' ' : *text;
     }
     if (len > 0 && out[len - 1] == ' ')
         len--;
     out[len] = '\0';
-    return len > 0 ? 0
-                   : err_set(e, ERR_BADARG,
-                             "check: http://..., tcp://..., grpc://..., script:NAME or \"ttl DURATION\" is expected");
+    return len > 0
+               ? 0
+               : err_set(e, ERR_BADARG,
+                         "invalid check: expected http://..., tcp://..., grpc://..., script:NAME or \"ttl DURATION\"");
 }
 
 /* The second word of a ttl check: the silence that makes it critical. */
@@ -248,7 +254,7 @@ static int parse_ttl(const char *word, struct check_spec *s, struct err *e)
 {
     uint64_t ms;
     if (word == NULL || duration_parse(word, &ms) != 0 || ms < CHECK_INTERVAL_MIN_MS || ms > CHECK_INTERVAL_MAX_MS)
-        return err_set(e, ERR_BADARG, "check \"ttl %.32s\": a duration from 100ms to 24h is expected after ttl",
+        return err_set(e, ERR_BADARG, "invalid check \"ttl %.32s\": expected a duration from 100ms to 24h after ttl",
                        word != NULL ? word : "");
     s->interval_ms = (uint32_t)ms;
     return 0;

@@ -252,7 +252,9 @@ char *checks_why(const struct instance_checks *checks, char out[CHECKS_WHY_MAX])
 
 int checks_lapse(struct entry *e, uint64_t now_ms)
 {
-    return count_silent(e, now_ms) == 0 ? 0 : feed_silent(e, now_ms, CHECK_CRITICAL, "no report in time", now_ms);
+    return count_silent(e, now_ms) == 0
+               ? 0
+               : feed_silent(e, now_ms, CHECK_CRITICAL, "no heartbeat within the check's TTL", now_ms);
 }
 
 int report_start(struct registry *r, struct op *op, uint64_t now_ms, struct effects *out)
@@ -287,7 +289,7 @@ char *effect_health_reason(const struct effect *change, char out[CHECKS_WHY_MAX]
     if (change->u.change.why != NULL)
         snprintf(out, CHECKS_WHY_MAX, "%s", change->u.change.why);
     else if (i->owner != NULL)
-        snprintf(out, CHECKS_WHY_MAX, "node %.100s says so", i->owner->name);
+        snprintf(out, CHECKS_WHY_MAX, "reported by node %.100s", i->owner->name);
     else
         (void)checks_why(i->checks, out);
     return out;

@@ -48,7 +48,7 @@ static int parse_number(const char *text, const char *what, uint32_t min, uint32
         n = n * 10 + (unsigned)(text[i] - '0');
     }
     if (!is_number || n < min || n > max)
-        return err_set(e, ERR_BADARG, "%s \"%.32s\": a number from %u to %u is expected", what, text, min, max);
+        return err_set(e, ERR_BADARG, "invalid %s \"%.32s\": expected a number from %u to %u", what, text, min, max);
     *out = (uint32_t)n;
     return 0;
 }
@@ -190,12 +190,12 @@ static int check_tag(const struct fill *f, const char *tag, struct err *e)
 {
     char folded[TAG_MAX + 1], other[TAG_MAX + 1];
     if (tag[0] == '\0' || strnlen(tag, TAG_MAX + 1) > TAG_MAX || !is_printable(tag))
-        return err_set(e, ERR_BADARG, "tag \"%.64s\": 1 to %d printable bytes are expected", tag, TAG_MAX);
+        return err_set(e, ERR_BADARG, "invalid tag \"%.64s\": expected 1 to %d printable bytes", tag, TAG_MAX);
     label_fold(tag, folded);
     if (strcmp(folded, "tcp") == 0 || strcmp(folded, "udp") == 0)
-        return err_set(e, ERR_BADARG, "tag \"%s\" is reserved: _tcp and _udp have a meaning in DNS", tag);
+        return err_set(e, ERR_BADARG, "tag \"%s\" is reserved: _tcp and _udp are used in SRV names", tag);
     if (strcmp(folded, label_fold(f->d->id, other)) == 0)
-        return err_set(e, ERR_BADARG, "tag \"%s\" is also the id: both would be the same DNS name", tag);
+        return err_set(e, ERR_BADARG, "tag \"%s\" equals the instance id: both would be the same DNS name", tag);
     for (size_t i = 0; i < f->d->n_tags; i++)
         if (strcmp(folded, label_fold(f->tags[i], other)) == 0)
             return err_set(e, ERR_BADARG, "tag \"%.64s\" is given twice", tag);
@@ -230,7 +230,8 @@ static int fill_meta(struct fill *f, struct err *e)
     for (size_t i = 0; i < f->in->n_meta; i++) {
         const struct meta *m = &f->in->meta[i];
         if (!is_meta_key(m->key))
-            return err_set(e, ERR_BADARG, "metadata key \"%.64s\": printable ASCII without '=' is expected", m->key);
+            return err_set(e, ERR_BADARG, "invalid metadata key \"%.64s\": expected printable ASCII without '='",
+                           m->key);
         if (strlen(m->key) + 1 + strlen(m->value) > META_PAIR_MAX)
             return err_set(e, ERR_LIMIT, "metadata \"%.64s\": key=value has more than %d bytes", m->key, META_PAIR_MAX);
         for (size_t j = 0; j < i; j++)
@@ -256,16 +257,16 @@ static bool fold_port_name(const char *in, char out[PORT_NAME_MAX + 1])
 static int parse_port(const struct port_input *in, char name[PORT_NAME_MAX + 1], struct named_port *out, struct err *e)
 {
     if (!fold_port_name(in->name, name))
-        return err_set(
-            e, ERR_BADARG,
-            "port name \"%.32s\": 1 to %d letters, digits and single inner hyphens with a letter are expected",
-            in->name, PORT_NAME_MAX);
+        return err_set(e, ERR_BADARG,
+                       "invalid port name \"%.32s\": expected 1 to %d letters, digits and single inner hyphens, with "
+                       "at least one letter",
+                       in->name, PORT_NAME_MAX);
     char number[8];
     size_t len = strcspn(in->number, "/");
     const char *protocol = in->number + len;
     out->is_udp = strcmp(protocol, "/udp") == 0;
     if (len >= sizeof(number) || (*protocol != '\0' && !out->is_udp && strcmp(protocol, "/tcp") != 0))
-        return err_set(e, ERR_BADARG, "port \"%.32s\" of \"%s\": a number, number/tcp or number/udp is expected",
+        return err_set(e, ERR_BADARG, "invalid port \"%.32s\" of \"%s\": expected a number, number/tcp or number/udp",
                        in->number, name);
     memcpy(number, in->number, len);
     number[len] = '\0';
@@ -320,12 +321,13 @@ static int fill_region_address(struct fill *f, const struct region_input *in, st
     out->region = label_fold(in->region, keep(f, in->region));
     for (const struct region_address *a = all; a < out; a++)
         if (strcmp(a->region, out->region) == 0)
-            return err_set(e, ERR_BADARG,
-                           "an address for region \"%s\" is given twice; both families are one, as v4,v6", out->region);
+            return err_set(e, ERR_BADARG, "an address for region \"%s\" is given twice; combine IPv4 and IPv6 as v4,v6",
+                           out->region);
     if (address_parse(in->address, &address, &why) != 0)
         return err_set(e, ERR_BADARG, "for region \"%s\": %s", out->region, why.text);
     if (address.host != NULL)
-        return err_set(e, ERR_BADARG, "address \"%.64s\" for region \"%s\": an address is expected, no name of a host",
+        return err_set(e, ERR_BADARG,
+                       "invalid address \"%.64s\" for region \"%s\": expected an IP address, not a host name",
                        in->address, out->region);
     out->has_v4 = address.has_v4;
     out->has_v6 = address.has_v6;
@@ -343,9 +345,10 @@ static int check_value(const struct attribute *a, const char *text, struct err *
     if (a->type == ATTR_NUMBER)
         return parse_number(text, a->keyword, a->min, a->max, &n, e);
     if (a->type == ATTR_FLAG && strcmp(text, ATTRIBUTE_FLAG_SET) != 0)
-        return err_set(e, ERR_BADARG, "%s \"%.32s\": " ATTRIBUTE_FLAG_SET " is expected", a->keyword, text);
+        return err_set(e, ERR_BADARG, "%s \"%.32s\": " ATTRIBUTE_FLAG_SET " is the only valid value", a->keyword, text);
     if (a->type == ATTR_STRING && (text[0] == '\0' || strlen(text) > a->max || !is_printable(text)))
-        return err_set(e, ERR_BADARG, "%s \"%.64s\": 1 to %u printable bytes are expected", a->keyword, text, a->max);
+        return err_set(e, ERR_BADARG, "invalid %s \"%.64s\": expected 1 to %u printable bytes", a->keyword, text,
+                       a->max);
     return 0;
 }
 
@@ -385,15 +388,15 @@ static int check_limits(const struct description_input *in, const struct descrip
                 {"metadata pairs", in->n_meta, l->meta},
                 {"named ports", in->n_ports, l->ports},
                 {"checks", in->n_checks, l->checks},
-                {"addresses for regions", in->n_region_addresses, REGION_ADDRESSES_MAX}};
+                {"regional addresses", in->n_region_addresses, REGION_ADDRESSES_MAX}};
     for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++)
         if (rows[i].n > rows[i].max)
-            return err_set(e, ERR_LIMIT, "%zu %s are too many: at most %u", rows[i].n, rows[i].what, rows[i].max);
+            return err_set(e, ERR_LIMIT, "%zu %s exceed the limit of %u", rows[i].n, rows[i].what, rows[i].max);
     size_t bytes = 0;
     for (size_t i = 0; i < in->n_meta; i++)
         bytes += strlen(in->meta[i].key) + 1 + strlen(in->meta[i].value);
     if (bytes > l->meta_bytes)
-        return err_set(e, ERR_LIMIT, "%zu bytes of metadata are too many: at most %u", bytes, l->meta_bytes);
+        return err_set(e, ERR_LIMIT, "%zu bytes of metadata exceed the limit of %u", bytes, l->meta_bytes);
     return 0;
 }
 

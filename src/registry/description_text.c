@@ -115,7 +115,7 @@ static int reject_line(const char *line, struct err *e)
         if (attribute_table[id].member == 0 && len < sizeof(names))
             len += (size_t)snprintf(names + len, sizeof(names) - len, "%s%s", between, attribute_table[id].stored_as);
     }
-    return err_set(e, ERR_FORMAT, "\"%.64s\": %s, a blank and its value are expected", line, names);
+    return err_set(e, ERR_FORMAT, "invalid attribute \"%.64s\": expected %s, a space and a value", line, names);
 }
 
 int description_text_read(struct description_text *t, char *text, struct description_input *in, struct err *e)

@@ -46,8 +46,8 @@ int service_name_check(const char *name, struct err *e)
     if (is_label(name, SERVICE_NAME_MAX))
         return 0;
     return err_set(e, ERR_BADARG,
-                   "service \"%.64s\": a name is 1 to %d letters, digits, '-' and '_', beginning and ending with a "
-                   "letter or digit",
+                   "invalid service \"%.64s\": expected 1 to %d letters, digits, '-' and '_', beginning and ending "
+                   "with a letter or digit",
                    name, SERVICE_NAME_MAX);
 }
 
@@ -55,10 +55,10 @@ int instance_id_check(const char *id, struct err *e)
 {
     if (is_label(id, INSTANCE_ID_MAX))
         return 0;
-    return err_set(
-        e, ERR_BADARG,
-        "id \"%.64s\": an id is 1 to %d letters, digits and hyphens, beginning and ending with a letter or digit", id,
-        INSTANCE_ID_MAX);
+    return err_set(e, ERR_BADARG,
+                   "invalid id \"%.64s\": expected 1 to %d letters, digits and hyphens, beginning and ending with a "
+                   "letter or digit",
+                   id, INSTANCE_ID_MAX);
 }
 
 int region_name_check(const char *name, struct err *e)
@@ -66,8 +66,8 @@ int region_name_check(const char *name, struct err *e)
     if (is_name(name, REGION_NAME_MAX, "-_."))
         return 0;
     return err_set(e, ERR_BADARG,
-                   "region \"%.64s\": a name is 1 to %d letters, digits, '-', '_' and '.', beginning and ending with a "
-                   "letter or digit",
+                   "invalid region \"%.64s\": expected 1 to %d letters, digits, '-', '_' and '.', beginning and ending "
+                   "with a letter or digit",
                    name, REGION_NAME_MAX);
 }
 

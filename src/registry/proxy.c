@@ -20,9 +20,8 @@
 #define TRIES_MAX 5
 #define WAIT_MS   5000 /* so long a request waits for its turn: whoever asks has given up by then, or soon will */
 
-static const char paused[] =
-    "this node has lost touch with the others, so it can promise nothing; try again, or another node";
-static const char unknown[] = "the store does not say what others have changed; nothing was done, try again";
+static const char paused[] = "this node has lost contact with the cluster; try again, or use another node";
+static const char unknown[] = "cannot read the latest changes from the store; the request was not applied, try again";
 
 /* ── starting ── */
 
@@ -87,12 +86,13 @@ int shared_start(struct registry *r, struct op *op, uint64_t now_ms, struct effe
     if (r->is_paused)
         return refuse(r, op, ERR_UNAVAILABLE, paused, out);
     if (op->n_tries > TRIES_MAX)
-        return refuse(r, op, ERR_UNAVAILABLE, "the nodes do not agree on this instance yet; try again", out);
-    if (op->request != 0 && now_ms - op->since_ms > WAIT_MS)
-        return refuse(r, op, ERR_UNAVAILABLE, "earlier requests for this instance still wait for the store; try again",
+        return refuse(r, op, ERR_UNAVAILABLE, "the cluster nodes do not agree on this instance's owner yet; try again",
                       out);
+    if (op->request != 0 && now_ms - op->since_ms > WAIT_MS)
+        return refuse(r, op, ERR_UNAVAILABLE,
+                      "earlier requests for this instance are still waiting for the store; try again", out);
     if (op->is_passed && (!is_there || owner != NULL))
-        return refuse(r, op, ERR_MOVED, "this node does not keep the lease", out);
+        return refuse(r, op, ERR_MOVED, "this node does not own the lease", out);
     if (needs_sync(op)) {
         op_persist(r, op, STORE_SYNC, out);
         return 1;
@@ -137,9 +137,9 @@ static const char *failure(const struct op *op, enum store_news_kind kind)
     if (op->kind == STORE_SYNC)
         return unknown;
     if (kind == NEWS_UNDECIDED)
-        return "the store does not say whether it was done: it may have been, or may yet be; try again";
-    return op->cause == OP_REPORT ? "the store did not take the new state yet; it is offered again"
-                                  : "the store did not take the change; nothing has changed, try again";
+        return "the store did not confirm the write, which may have been applied or may be applied later; try again";
+    return op->cause == OP_REPORT ? "cannot write the new state to the store yet; the server will retry"
+                                  : "cannot write the change to the store; nothing has changed, try again";
 }
 
 static void not_done(struct registry *r, const struct op *op, enum store_news_kind kind, uint64_t now_ms,

@@ -25,9 +25,9 @@ static int check_lease(const struct registry_options *o, uint32_t lease_ms, stru
     duration_format(o->lease_max_ms, max);
     if (lease_ms == 0)
         return err_set(e, ERR_BADARG,
-                       "TTL 0: permanent instances are not allowed here (allow_permanent); a TTL from %s to %s is", min,
+                       "TTL 0: permanent instances are not allowed (allow_permanent); use a TTL from %s to %s", min,
                        max);
-    return err_set(e, ERR_BADARG, "TTL %s: from %s to %s is expected", duration_format(lease_ms, given), min, max);
+    return err_set(e, ERR_BADARG, "invalid TTL %s: expected %s to %s", duration_format(lease_ms, given), min, max);
 }
 
 /* What is there as long as its key in etcd is made for that key alone. Others may repeat what LIST has shown, and
@@ -41,7 +41,8 @@ static int check_mark(const struct registry *r, const struct event *ev, struct e
     if (there != NULL && description_is_same(there->desc, desc))
         return 0;
     return err_set(e, ERR_BADARG,
-                   "metadata \"%s\": it is for what [etcd] import makes of a key; change the key, or leave it out",
+                   "metadata \"%s\" is reserved for instances created by [etcd] import; edit the etcd key instead, or "
+                   "omit this metadata",
                    META_ETCD_KEY);
 }
 
@@ -63,10 +64,10 @@ static int check_host(const struct registry *r, const struct description *desc, 
         struct dns_name domain = r->options.domains[i];
         dns_name_fold_exact(&domain);
         if (dns_name_is_under(&name, &domain))
-            return err_set(
-                x, ERR_BADARG,
-                "address \"%.128s\": this server answers for that name itself; give an address, or the name of a host",
-                desc->more->host);
+            return err_set(x, ERR_BADARG,
+                           "invalid address \"%.128s\": the name is in this server's own domain; use an IP address or "
+                           "an external host name",
+                           desc->more->host);
     }
     return 0;
 }
@@ -75,13 +76,13 @@ int check_clashes(const struct registry *r, const struct entry *e, const struct 
 {
     const char *service = e->pub.service->name, *id = desc->id;
     if (is_reserved(r, service, NULL))
-        return err_set(
-            x, ERR_BADARG,
-            "service \"%s\": a static name of the zone is equal, or the domain of another cluster; choose another name",
-            service);
+        return err_set(x, ERR_BADARG,
+                       "service \"%s\" conflicts with a static name in the zone or the domain of another cluster; "
+                       "choose another name",
+                       service);
     if (is_reserved(r, service, id))
-        return err_set(x, ERR_BADARG, "id \"%s\": the static name %s.%s of the zone is equal; choose another id", id,
-                       id, service);
+        return err_set(x, ERR_BADARG, "id \"%s\" conflicts with the static name %s.%s in the zone; choose another id",
+                       id, id, service);
     if (!entry_is_registered(e) && tags_has(r, service_of(e), id))
         return err_set(x, ERR_BADARG, "id \"%s\" is a tag of service \"%s\": both would be the same DNS name", id,
                        service);
@@ -194,7 +195,7 @@ int entry_make_room(struct registry *r, const char *service, const char *id, str
     struct service_entry *s = service_find(r, service);
     if (s == NULL) {
         if (r->services.len >= r->options.max_services)
-            return err_set(x, ERR_LIMIT, "there are %u services, which is the most there may be",
+            return err_set(x, ERR_LIMIT, "cannot add a service: the limit of %u services is reached",
                            r->options.max_services);
         int rc = service_make(r, service, &s);
         if (rc != 0)
@@ -205,7 +206,7 @@ int entry_make_room(struct registry *r, const char *service, const char *id, str
         return 0;
     int rc;
     if (s->n_entries >= r->options.max_instances)
-        rc = err_set(x, ERR_LIMIT, "service \"%s\" has %u instances, which is the most there may be", s->pub.name,
+        rc = err_set(x, ERR_LIMIT, "service \"%s\" has reached the limit of %u instances", s->pub.name,
                      r->options.max_instances);
     else
         rc = entry_make(r, s, id, out);
@@ -344,11 +345,11 @@ int register_start(struct registry *r, struct op *op, uint64_t now_ms, struct ef
         return 0;
     }
     if (op->spares_others && e->pub.owner != NULL && !description_is_same_place(e->pub.desc, op->desc))
-        rc = err_set(&x, ERR_MOVED, "id \"%s\": node %.100s has another instance of this id", op->desc->id,
+        rc = err_set(&x, ERR_MOVED, "id \"%s\" is already used by a different instance on node %.100s", op->desc->id,
                      e->pub.owner->name);
     else if (!entry_is_registered(e) && e->pub.deadline_ms > now_ms)
-        rc = err_set(&x, ERR_UNAVAILABLE, "id \"%s\" is held for %" PRIu64 "s more", op->desc->id,
-                     (e->pub.deadline_ms - now_ms + 999) / 1000);
+        rc = err_set(&x, ERR_UNAVAILABLE, "id \"%s\" is blocked from re-registering for %" PRIu64 "s more",
+                     op->desc->id, (e->pub.deadline_ms - now_ms + 999) / 1000);
     else if (entry_is_registered(e) && !e->is_placed && e->pub.state != STATE_LOST &&
              description_is_same(e->pub.desc, op->desc)) { /* in the store, and not on its way out with its file */
         renew_same(r, op, now_ms, out);
@@ -366,7 +367,7 @@ int register_start(struct registry *r, struct op *op, uint64_t now_ms, struct ef
 static void put_failed(struct registry *r, const struct op *op, struct effects *out)
 {
     reply_error(r, out, op->request, ERR_UNAVAILABLE,
-                "the store did not take the registration; nothing has changed, try again");
+                "cannot write the registration to the store; nothing has changed, try again");
 }
 
 void put_apply(struct registry *r, struct op *op, const struct store_news *news, uint64_t now_ms, struct effects *out)

@@ -30,7 +30,7 @@ static void delete_failed(struct registry *r, struct op *op, uint64_t now_ms, st
     enum instance_state old = e->pub.state;
     if (op->cause == OP_DEREGISTER) {
         reply_error(r, out, op->request, ERR_UNAVAILABLE,
-                    "the store did not take the change; nothing has changed, try again");
+                    "cannot write the change to the store; nothing has changed, try again");
         return;
     }
     e->retry_ms = now_ms + RETRY_MS;

@@ -49,7 +49,7 @@ void state_apply(struct registry *r, struct op *op, const struct store_news *new
     bool ok = news->kind == NEWS_DONE;
     if (!ok && op->cause == OP_DRAIN) {
         reply_error(r, out, op->request, ERR_UNAVAILABLE,
-                    "the store did not take the change; nothing has changed, try again");
+                    "cannot write the change to the store; nothing has changed, try again");
         return;
     }
     e->is_unsaved = !ok;

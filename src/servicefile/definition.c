@@ -109,7 +109,7 @@ static int store_listed_port(struct decoder *d, struct field_value *v, struct de
     static const struct field_table table = {"a port", rows, FIELD_COUNT(rows)};
     int rc = json_is_object(v->place.value) ? fields_decode(d, &v->place, &table, &port) : 0;
     if (rc == 0 && (port.name.text == NULL || port.number.text == NULL))
-        return decoder_refuse(d, &v->place, "{\"name\": \"http\", \"port\": 8080} is expected");
+        return decoder_refuse(d, &v->place, "expected an object such as {\"name\": \"http\", \"port\": 8080}");
     v->text = port.number.text;
     return rc == 0 ? add_item(d, def, port.name.text, v) : rc;
 }
@@ -130,10 +130,10 @@ static int refuse_container(struct decoder *d, const struct field_value *v)
 {
     const char *hint = v->field->hint, *equals = strchr(hint, '=');
     if (v->field->arg == ATTRIBUTE_CHECK)
-        return decoder_refuse(d, &v->place, "a list of checks is expected; \"check\" takes a single one");
+        return decoder_refuse(d, &v->place, "expected a list of checks; use \"check\" for a single one");
     if (equals == NULL)
-        return decoder_refuse(d, &v->place, "a list of texts is expected");
-    return decoder_refuse(d, &v->place, "{\"%.*s\": \"%s\"} is expected", (int)(equals - hint), hint, equals + 1);
+        return decoder_refuse(d, &v->place, "expected a list of strings");
+    return decoder_refuse(d, &v->place, "expected {\"%.*s\": \"%s\"}", (int)(equals - hint), hint, equals + 1);
 }
 
 static int store_many(struct decoder *d, const struct field_value *v, void *target)

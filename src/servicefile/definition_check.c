@@ -37,7 +37,8 @@ static int store_target(struct decoder *d, const struct field_value *v, void *ta
     if (is_zero_duration(v))
         return 0;
     if (c->target != NULL)
-        return decoder_refuse(d, &v->place, "one check has one of " TYPE_KEYS "; make a list of \"checks\" for more");
+        return decoder_refuse(d, &v->place,
+                              "a check must have only one of " TYPE_KEYS "; use a \"checks\" list for several checks");
     c->type = (enum check_type)v->field->arg;
     c->target = v->text;
     return require_word(d, v);
@@ -48,7 +49,7 @@ static int store_url(struct decoder *d, const struct field_value *v, void *targe
     struct check_draft *c = target;
     bool is_https = strncmp(v->text, "https://", strlen("https://")) == 0;
     if (!is_https && strncmp(v->text, "http://", strlen("http://")) != 0)
-        return decoder_refuse(d, &v->place, "\"%.64s\": http://... or https://... is expected", v->text);
+        return decoder_refuse(d, &v->place, "invalid URL \"%.64s\": expected http://... or https://...", v->text);
     int rc = store_target(d, v, c);
     c->type = is_https ? CHECK_HTTPS : CHECK_HTTP;
     c->target = v->text + strlen(is_https ? "https://" : "http://");
@@ -72,7 +73,7 @@ static int store_threshold(struct decoder *d, const struct field_value *v, void 
 {
     struct field_value count = *v;
     if (v->text[strspn(v->text, "0123456789")] != '\0')
-        return decoder_refuse(d, &v->place, "%.32s: a number from 0 to 100 is expected", v->text);
+        return decoder_refuse(d, &v->place, "invalid value %.32s: expected a number from 0 to 100", v->text);
     if (strcmp(v->text, "0") == 0)
         count.text = "1";
     return store_option(d, &count, target);
@@ -164,13 +165,13 @@ int definition_decode_check(struct decoder *d, const struct place *p, struct def
     struct check_draft c = {.target = NULL};
     /* A native spec can name a script, which HTTP clients must not be able to run. */
     if (d->is_lenient && !json_is_object(p->value))
-        return decoder_refuse(d, p, "an object is expected");
+        return decoder_refuse(d, p, "expected an object");
     *out = (struct definition_check){.spec = json_string_value(p->value)};
     if (out->spec != NULL)
         return 0;
     if (!json_is_object(p->value))
         return decoder_refuse(
-            d, p, "an object with " TYPE_KEYS ", or a text as \"http://:8080/healthz interval=10s\" is expected");
+            d, p, "expected an object with " TYPE_KEYS ", or a string such as \"http://:8080/healthz interval=10s\"");
     int rc = fields_decode(d, p, &table, &c);
     if (rc != 0)
         return rc;

@@ -28,7 +28,7 @@ int decoder_copy(struct decoder *d, const char *text, const char **out)
 static int parse_string(struct decoder *d, struct field_value *v)
 {
     v->text = json_string_value(v->place.value);
-    return v->text != NULL ? 0 : decoder_refuse(d, &v->place, "a text in quotes is expected");
+    return v->text != NULL ? 0 : decoder_refuse(d, &v->place, "expected a string");
 }
 
 static int parse_number(struct decoder *d, struct field_value *v)
@@ -37,7 +37,7 @@ static int parse_number(struct decoder *d, struct field_value *v)
     if (json_is_string(v->place.value))
         return parse_string(d, v);
     if (!json_is_integer(v->place.value))
-        return decoder_refuse(d, &v->place, "a whole number is expected");
+        return decoder_refuse(d, &v->place, "expected a whole number");
     snprintf(text, sizeof(text), "%" JSON_INTEGER_FORMAT, json_integer_value(v->place.value));
     return decoder_copy(d, text, &v->text);
 }
@@ -64,7 +64,7 @@ int field_parse(struct decoder *d, enum field_type type, struct field_value *v)
         return parse_duration(d, v);
     case FIELD_FLAG:
         v->text = json_is_true(v->place.value) ? ATTRIBUTE_FLAG_SET : NULL;
-        return json_is_boolean(v->place.value) ? 0 : decoder_refuse(d, &v->place, "true or false is expected");
+        return json_is_boolean(v->place.value) ? 0 : decoder_refuse(d, &v->place, "expected true or false");
     default:
         return parse_string(d, v);
     }
@@ -105,8 +105,8 @@ static int refuse_unknown(struct decoder *d, const struct place *p, const struct
         if (is_supported(d, &table->rows[i]))
             nearest_offer(&n, table->rows[i].key);
     if (nearest_best(&n) != NULL)
-        return decoder_refuse(d, p, "unknown key of %s; did you mean \"%s\"?", table->what, nearest_best(&n));
-    return decoder_refuse(d, p, "unknown key of %s; rollcall-services(5) has all of them", table->what);
+        return decoder_refuse(d, p, "unknown key in %s; did you mean \"%s\"?", table->what, nearest_best(&n));
+    return decoder_refuse(d, p, "unknown key in %s; see rollcall-services(5)", table->what);
 }
 
 void field_warn_ignored(struct decoder *d, const struct field_value *v)
@@ -116,7 +116,7 @@ void field_warn_ignored(struct decoder *d, const struct field_value *v)
             return;
     if (d->n_warned < FIELDS_MAX)
         d->warned[d->n_warned++] = v->field;
-    place_warn(&d->text, &v->place, "\"%s\" means nothing here and is ignored", v->place.key);
+    place_warn(&d->text, &v->place, "\"%s\" is not supported and is ignored", v->place.key);
 }
 
 static bool is_set(const struct decoder *d, const struct field *f, const struct place *p)
@@ -143,7 +143,7 @@ static int decode_field(struct decoder *d, const struct field *f, const struct p
     }
     if (f->type == FIELD_OBJECT)
         return json_is_object(p->value) ? fields_decode(d, p, f->members, target)
-                                        : decoder_refuse(d, p, "%s is expected", f->hint);
+                                        : decoder_refuse(d, p, "expected %s", f->hint);
     if (f->type == FIELD_ANY)
         return f->store(d, &v, target);
     int rc = field_parse(d, f->type, &v);
@@ -168,7 +168,7 @@ int fields_decode(struct decoder *d, const struct place *object, const struct fi
         if (f == NULL)
             return refuse_unknown(d, &p, table);
         if (seen[f - table->rows])
-            return decoder_refuse(d, &p, "given twice; it is the same key as \"%s\"", f->key);
+            return decoder_refuse(d, &p, "duplicate key: equivalent to \"%s\"", f->key);
         seen[f - table->rows] = true;
         rc = is_set(d, f, &p) ? decode_field(d, f, &p, target) : 0;
     }

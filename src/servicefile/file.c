@@ -56,12 +56,12 @@ static int describe(struct service_reader *r, const struct place *p, struct defi
     if (def->address.text == NULL)
         def->address = (struct field_value){.place = *p, .text = r->options->address};
     if (def->address.text == NULL)
-        return decoder_refuse(d, p, "\"address\" is missing; %s would be that of all without one",
+        return decoder_refuse(d, p, "\"address\" is missing; add it, or set a default with %s",
                               r->options->address_option);
     if (def->port.text == NULL)
-        return decoder_refuse(d, p, "\"port\" is missing; a number from 0 to 65535 is expected");
+        return decoder_refuse(d, p, "\"port\" is missing; expected a number from 0 to 65535");
     if (def->lease.ms > UINT32_MAX)
-        return decoder_refuse(d, &def->lease.place, "a duration up to 24h is expected");
+        return decoder_refuse(d, &def->lease.place, "expected a duration up to 24h");
     int rc = definition_input(d, def, &in);
     if (r->options->takes_leases)
         in.lease_ms = def->lease.text != NULL ? (uint32_t)def->lease.ms : r->options->lease_default_ms;
@@ -74,16 +74,16 @@ static void warn_static(struct service_reader *r, const struct definition *def, 
 {
     struct place_text *text = &r->decoder.text;
     if (def->lease.text != NULL)
-        place_warn(text, &def->lease.place, "means nothing: the instances of a file are permanent");
+        place_warn(text, &def->lease.place, "ignored: instances in service files are permanent");
     if (def->draining.text != NULL)
-        place_warn(text, &def->draining.place, "means nothing: DRAIN drains the instance of a file");
+        place_warn(text, &def->draining.place, "ignored: use DRAIN to drain an instance defined in a service file");
     const struct definition_item *check = def->first[ATTRIBUTE_CHECK];
     for (size_t i = 0; !r->has_warned_remove && i < desc->n_checks; i++, check = check->next) {
         r->has_warned_remove = desc->more->checks[i].remove_ms != 0;
         if (r->has_warned_remove)
             place_warn(text, &check->place,
-                       "to remove the instance (deregister_critical_service_after) means nothing: it stays while its "
-                       "file has it");
+                       "automatic removal (deregister_critical_service_after) is ignored: instances in service files "
+                       "are permanent");
     }
 }
 
@@ -123,10 +123,10 @@ static int read_service(struct decoder *d, const struct field_value *v, void *re
 {
     struct definition def = {.n_items = 0};
     if (!json_is_object(v->place.value))
-        return decoder_refuse(d, &v->place, "an object is expected; \"services\" takes a list");
+        return decoder_refuse(d, &v->place, "expected an object; use \"services\" for a list");
     int rc = definition_decode(d, &v->place, &def);
     if (rc == 0 && def.name.text == NULL)
-        return decoder_refuse(d, &v->place, "\"name\" is missing: the name of the service");
+        return decoder_refuse(d, &v->place, "\"name\" is missing from the service definition");
     rc = rc == 0 ? validate_name(d, &def.name.place, def.name.text) : rc;
     return rc == 0 ? add_instance(reader, &v->place, def.name.text, &def) : rc;
 }
@@ -134,12 +134,12 @@ static int read_service(struct decoder *d, const struct field_value *v, void *re
 static int decode_endpoint(struct decoder *d, const struct place *p, struct definition *def)
 {
     if (!json_is_string(p->value))
-        return decoder_refuse(d, p, "\"ADDRESS:PORT\" or an object is expected");
+        return decoder_refuse(d, p, "expected \"ADDRESS:PORT\" or an object");
     const char *text = json_string_value(p->value), *colon = strrchr(text, ':');
     bool is_v6 = text[0] == '[';
     size_t len = colon != NULL ? (size_t)(colon - text) : 0;
     if (len < 3 || is_v6 != (text[len - 1] == ']') || (!is_v6 && memchr(text, ':', len) != NULL))
-        return decoder_refuse(d, p, "\"%.64s\": ADDRESS:PORT or [IPv6]:PORT is expected", text);
+        return decoder_refuse(d, p, "invalid instance \"%.64s\": expected ADDRESS:PORT or [IPv6]:PORT", text);
     def->address = (struct field_value){.place = *p, .text = arena_copy(&d->arena, text + is_v6, len - 2 * is_v6)};
     def->port = (struct field_value){.place = *p, .text = colon + 1};
     return def->address.text != NULL ? 0 : decoder_nomem(d);
@@ -150,13 +150,14 @@ static int read_named(struct decoder *d, const struct place *p, struct service_r
 {
     int rc = validate_name(d, p, p->key);
     if (rc == 0 && !json_is_array(p->value))
-        return decoder_refuse(d, p, "a list of its instances is expected, as [\"10.0.0.5:8080\"]");
+        return decoder_refuse(d, p, "expected a list of instances, such as [\"10.0.0.5:8080\"]");
     struct place_walk w = place_walk(p);
     for (struct place one; rc == 0 && place_next(&w, &one);) {
         struct definition def = {.n_items = 0};
         rc = json_is_object(one.value) ? definition_decode(d, &one, &def) : decode_endpoint(d, &one, &def);
         if (rc == 0 && def.name.text != NULL)
-            return decoder_refuse(d, &def.name.place, "the name stands before the list already: leave it out");
+            return decoder_refuse(d, &def.name.place,
+                                  "the enclosing key already sets the service name; remove this key");
         rc = rc == 0 ? add_instance(r, &one, p->key, &def) : rc;
     }
     return rc;
@@ -165,7 +166,7 @@ static int read_named(struct decoder *d, const struct place *p, struct service_r
 static int read_services(struct decoder *d, const struct field_value *v, void *reader)
 {
     if (!json_is_array(v->place.value) && !json_is_object(v->place.value))
-        return decoder_refuse(d, &v->place, "a list of services, or {\"NAME\": [its instances]} is expected");
+        return decoder_refuse(d, &v->place, "expected a list of services, or {\"NAME\": [instances]}");
     int rc = 0;
     struct place_walk w = place_walk(&v->place);
     for (struct field_value one = *v; rc == 0 && place_next(&w, &one.place);)
@@ -192,8 +193,8 @@ static const struct field file_rows[] = {
     {"service", FIELD_ANY, .store = read_service},
     {"services", FIELD_ANY, .store = read_services},
     {"backup", FIELD_OBJECT, .members = &backup_table, .hint = "{\"registry\": ID, \"time\": TIME}"},
-    {"check", FIELD_REFUSED, .hint = "put it into the service that it is for"},
-    {"checks", FIELD_REFUSED, .hint = "put it into the service that it is for"},
+    {"check", FIELD_REFUSED, .hint = "top-level checks are not supported; move the check into its service definition"},
+    {"checks", FIELD_REFUSED, .hint = "top-level checks are not supported; move the check into its service definition"},
 };
 static const struct field_table file_table = {"a service file", file_rows, FIELD_COUNT(file_rows)};
 
@@ -227,8 +228,9 @@ static int refuse_twins(struct service_reader *r)
     for (size_t i = 1; i < n; i++)
         if (service_file_compare(sorted[i - 1], sorted[i]) == 0)
             return err_set(r->decoder.text.err, ERR_BADARG,
-                           "%s:%u: instance \"%s\" of service \"%s\" is in line %u already", r->decoder.text.label,
-                           sorted[i]->line, sorted[i]->desc->id, sorted[i]->service, sorted[i - 1]->line);
+                           "%s:%u: instance \"%s\" of service \"%s\" is already defined on line %u",
+                           r->decoder.text.label, sorted[i]->line, sorted[i]->desc->id, sorted[i]->service,
+                           sorted[i - 1]->line);
     return 0;
 }
 
@@ -241,7 +243,7 @@ int service_file_parse(const char *text, size_t len, const struct service_file_o
     *out = (struct service_file){.n = 0};
     size_t size_max = o->size_max > 0 ? o->size_max : SERVICE_FILE_MAX;
     if (len > size_max)
-        return err_set(e, ERR_LIMIT, "%s: more than %zu bytes", o->label, size_max);
+        return err_set(e, ERR_LIMIT, "%s: the file exceeds %zu bytes", o->label, size_max);
     int rc = place_text_read(&r.decoder.text, len, &whole);
     if (rc != 0)
         return rc;

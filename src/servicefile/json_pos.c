@@ -55,7 +55,7 @@ static int refuse_json(const struct place_text *t, const json_error_t *j)
 {
     if (j->text[0] == '\0' || json_error_code(j) == json_error_out_of_memory)
         return err_set(t->err, ERR_NOMEM, "out of memory");
-    const char *what = json_error_code(j) == json_error_duplicate_key ? "" : "this is not JSON: ";
+    const char *what = json_error_code(j) == json_error_duplicate_key ? "" : "invalid JSON: ";
     return err_set(t->err, ERR_BADARG, "%s:%d: %s%s", t->label, j->line < 1 ? 1 : j->line, what, j->text);
 }
 
@@ -64,14 +64,14 @@ int place_text_read(struct place_text *t, size_t len, struct place *out)
     json_error_t j = {.text = ""};
     const char *zero = len > 0 ? memchr(t->text, '\0', len) : NULL;
     if (zero != NULL) /* jansson steps over one behind a word */
-        return place_refuse(t, &(struct place){.at = zero}, ERR_BADARG, "this is not JSON: there is a zero byte");
+        return place_refuse(t, &(struct place){.at = zero}, ERR_BADARG, "invalid JSON: unexpected NUL byte");
     t->root = json_loadb(t->text, len, JSON_REJECT_DUPLICATES, &j);
     if (t->root == NULL)
         return refuse_json(t, &j);
     *out = (struct place){.value = t->root, .at = skip_blanks(t->text)};
     if (json_is_object(t->root))
         return 0;
-    int rc = place_refuse(t, out, ERR_BADARG, "{\"service\": {...}} or {\"services\": ...} is expected");
+    int rc = place_refuse(t, out, ERR_BADARG, "expected {\"service\": {...}} or {\"services\": ...}");
     place_text_fini(t);
     return rc;
 }

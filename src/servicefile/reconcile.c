@@ -204,7 +204,8 @@ static int compare_rows(const void *a, const void *b)
 static void tell_clash(const struct placed_row *had, const struct placed_row *row, const struct placed_sink *sink)
 {
     struct err e;
-    err_set(&e, ERR_BADARG, "%.80s:%u: instance \"%s\" of service \"%s\" is in %.80s:%u already, which comes first",
+    err_set(&e, ERR_BADARG,
+            "%.80s:%u: instance \"%s\" of service \"%s\" is already defined in %.80s:%u, which takes precedence",
             row->file->name, row->item.line, row->item.desc->id, row->item.service, had->file->name, had->item.line);
     sink->tell(sink->arg, e.text);
 }

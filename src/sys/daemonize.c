@@ -28,7 +28,7 @@ int background_begin(int *fd, struct err *e)
     int ends[2];
     pid_t child = pipe2(ends, O_CLOEXEC) == 0 ? fork() : -1;
     if (child < 0)
-        return err_set(e, ERR_IO, "cannot go into the background: %s", strerror(errno));
+        return err_set(e, ERR_IO, "cannot daemonize: %s", strerror(errno));
     if (child > 0) {
         close(ends[1]);
         wait_for(child, ends[0]);

@@ -186,7 +186,7 @@ static void on_exit_of(struct ev_loop *loop, ev_io *io, int revents)
     }
     if (j->pipe >= 0)
         (void)read_output(j);
-    char how[64] = "somebody else reaped the program";
+    char how[64] = "exit status unknown: the child process was already reaped";
     int status = rc == 0 ? status_of(&end, how, sizeof(how)) : PROGRAM_LOST;
     give(j, status, how);
 }
@@ -254,7 +254,7 @@ static int spawn(struct child_process *j, const struct program_job *job)
 int program_start(struct program_runner *r, const struct program_job *job, struct err *e)
 {
     if (r->n_dying >= DYING_MAX)
-        return err_set(e, ERR_IO, "%u killed programs have not ended yet", r->n_dying);
+        return err_set(e, ERR_IO, "%u killed child processes have not exited yet", r->n_dying);
     struct child_process *j = malloc(sizeof(*j));
     if (j == NULL)
         return err_set(e, ERR_NOMEM, "%s", err_meaning(ERR_NOMEM));

@@ -49,7 +49,7 @@ static void set_descriptors(int input, int output)
         _exit(EXIT_CANNOT_RUN);
     /* The flag belongs to the pipe's end, not to the descriptor: programs expect an output that blocks. */
     if (fcntl(STDOUT_FILENO, F_SETFL, 0) < 0 || dup2(input, STDIN_FILENO) < 0)
-        fail("set its input and output", "");
+        fail("redirect standard input and output", "");
     if (close_range(STDERR_FILENO + 1, UINT_MAX, 0) != 0)
         fail("close descriptors", "");
 }
@@ -59,7 +59,7 @@ static void set_user(const struct program *p)
     if (!p->switches_user)
         return;
     if (setgroups((size_t)p->n_groups, p->groups) != 0 || setgid(p->gid) != 0 || setuid(p->uid) != 0)
-        fail("become its user", "");
+        fail("switch to the configured user", "");
 }
 
 static void set_signals(void)
@@ -79,22 +79,22 @@ static void set_limits(void)
         return;
     files.rlim_cur = FILES_SOFT;
     if (setrlimit(RLIMIT_NOFILE, &files) != 0)
-        fail("lower its limit of descriptors", "");
+        fail("lower the file descriptor limit", "");
 }
 
 static _Noreturn void child(const struct program *p, char *const *env, int input, int output, pid_t parent)
 {
     set_descriptors(input, output);
     if (setsid() < 0)
-        fail("begin a session", "");
+        fail("create a session (setsid)", "");
     set_limits();
     set_user(p);
     if (chdir("/") != 0)
-        fail("go to /", "");
+        fail("change directory to /", "");
     umask(022);
     /* After the change of user, which clears it. */
     if (prctl(PR_SET_PDEATHSIG, SIGKILL) != 0 || getppid() != parent)
-        fail("tie itself to the server", "");
+        fail("set the parent-death signal", "");
     set_signals();
     execve(p->argv[0], p->argv, env);
     fail("run ", p->argv[0]);

@@ -73,7 +73,7 @@ static int take_user(struct program *p, const char *user, struct err *e)
     if (rc == ENOMEM) {
         code = err_set(e, ERR_NOMEM, "%s", err_meaning(ERR_NOMEM));
     } else if (found == NULL) {
-        code = err_set(e, ERR_BADARG, "[script %s] user: there is no user \"%s\"", p->name, user);
+        code = err_set(e, ERR_BADARG, "[script %s] user: unknown user \"%s\"", p->name, user);
     } else if (pw.pw_uid == geteuid()) {
         p->switches_user = false;
     } else if (geteuid() != 0) {

@@ -21,7 +21,7 @@ static int find(const char *user, const struct passwd **out, struct err *e)
     errno = 0;
     *out = getpwnam(user);
     if (*out == NULL) {
-        return err_set(e, ERR_BADARG, "[server] user: there is no user \"%s\"%s%s", user, errno != 0 ? ": " : "",
+        return err_set(e, ERR_BADARG, "[server] user: unknown user \"%s\"%s%s", user, errno != 0 ? ": " : "",
                        errno != 0 ? strerror(errno) : "");
     }
     return 0;
@@ -56,9 +56,11 @@ int privileges_drop(const char *user, struct err *e)
         return 0;
     if (initgroups(pw->pw_name, pw->pw_gid) != 0 || setresgid(pw->pw_gid, pw->pw_gid, pw->pw_gid) != 0 ||
         setresuid(pw->pw_uid, pw->pw_uid, pw->pw_uid) != 0)
-        return err_set(e, ERR_IO, "[server] user: cannot become \"%s\": %s; only root can", user, strerror(errno));
+        return err_set(e, ERR_IO, "[server] user: cannot switch to \"%s\": %s; start the server as root", user,
+                       strerror(errno));
     if (pw->pw_uid != 0 && setuid(0) == 0)
-        return err_set(e, ERR_IO, "[server] user: could become root again after becoming \"%s\"", user);
+        return err_set(e, ERR_IO, "[server] user: root privileges could still be regained after switching to \"%s\"",
+                       user);
     return 0;
 }
 
@@ -67,7 +69,7 @@ int privileges_seal(struct err *e)
     struct __user_cap_header_struct self = {.version = _LINUX_CAPABILITY_VERSION_3};
     const struct __user_cap_data_struct none[_LINUX_CAPABILITY_U32S_3] = {{0}};
     if (prctl(PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0) != 0 || (geteuid() != 0 && syscall(SYS_capset, &self, none) != 0))
-        return err_set(e, ERR_IO, "cannot give up capabilities: %s", strerror(errno));
+        return err_set(e, ERR_IO, "cannot drop capabilities: %s", strerror(errno));
     return 0;
 }
 

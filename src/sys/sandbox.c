@@ -213,7 +213,7 @@ static int load_filter(const struct sandbox_options *o, struct err *e)
 #else
 static int load_filter(const struct sandbox_options *o, struct err *e)
 {
-    return err_set(e, ERR_IO, "this rollcalld was built without a filter of system calls");
+    return err_set(e, ERR_IO, "this rollcalld was built without system call filtering (seccomp)");
 }
 #endif
 

@@ -41,14 +41,15 @@ static int load_fd(int fd, const char *path, const char *what, size_t max, bool 
     if (fstat(fd, &st) != 0)
         return fail(path, what, e);
     if (is_private && (st.st_mode & (S_IRWXO | S_IWGRP)) != 0)
-        return err_set(e, ERR_BADARG, "%s %s is open to others; chmod 0640 %s", what, path, path);
+        return err_set(e, ERR_BADARG, "%s %s is accessible to other users; run chmod 0640 %s", what, path, path);
     char *text = malloc(max + 2);
     if (text == NULL)
         return err_set(e, ERR_NOMEM, "%s", err_meaning(ERR_NOMEM));
     ssize_t n = read_some(fd, text, max + 1);
     text[n > 0 ? n : 0] = '\0';
     if (n < 0 || (size_t)n > max) {
-        int rc = n < 0 ? fail(path, what, e) : err_set(e, ERR_BADARG, "%s %s: more than %zu bytes", what, path, max);
+        int rc =
+            n < 0 ? fail(path, what, e) : err_set(e, ERR_BADARG, "%s %s: the file exceeds %zu bytes", what, path, max);
         secret_free(text);
         return rc;
     }

@@ -70,7 +70,7 @@ static void what_is_wrong_with_a_certificate_is_said(void **state)
     struct tls_files files = files_of("rollcall");
     expect_refusal(&files, "etcd.example.org", "hostname mismatch");
     files.ca = certificates_file(certs, "other.pem");
-    expect_refusal(&files, NULL, "its certificate: ");
+    expect_refusal(&files, NULL, "invalid peer certificate: ");
     files.ca = certificates_file(certs, "ca.pem");
     files.cert = files.key = NULL;
     expect_refusal(&files, NULL, "certificate"); /* a bad one, or one is required: etcd 3.4 and 3.5 */

@@ -58,7 +58,7 @@ static void on_deadline(struct vtimer *t)
 {
     struct question *q = CONTAINER_OF(t, struct question, deadline);
     q->lease_ms = 0;
-    tell(q, ERR_UNAVAILABLE, "no answer in time");
+    tell(q, ERR_UNAVAILABLE, "request timed out");
     if (q->is_answered && !vtimer_is_armed(&q->travel))
         release(q);
 }

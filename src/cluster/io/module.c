@@ -244,7 +244,7 @@ static void on_event(void *self, enum module_event event)
         node_self_check(n);
     } else if (event == MODULE_CERTIFICATE_CHECK) {
         etcd_read_certificate_expiry(n->config, &n->certificate_expiry_us);
-        alerting_check_certificate(n->env->alerting, "certificate of [etcd]", n->certificate_expiry_us);
+        alerting_check_certificate(n->env->alerting, "etcd client certificate", n->certificate_expiry_us);
     } else if (event == MODULE_RETAKE) {
         cluster_retake(n->cluster, n->time->wall_us);
     } else if (event == MODULE_FINISH) {
@@ -267,9 +267,9 @@ static void status(const void *self, struct module_status *out)
 {
     const struct local_node *n = self;
     if (n->env->is_joining)
-        out->not_ready = "what the cluster has registered is not known yet";
+        out->not_ready = "the registry has not been loaded from etcd yet";
     else if (cluster_is_stale(n->cluster))
-        out->not_ready = "stale: etcd does not answer, or not in time";
+        out->not_ready = "stale: etcd is unreachable or slow";
     out->is_syncing |= n->env->is_joining;
     out->is_leaving |= n->is_leaving;
     out->has_stalled |= cluster_is_outrun(n->cluster, clock_mono_ms());

@@ -150,7 +150,7 @@ static void tell_ended(struct links *p)
         list_push(&p->free, &q->link);
         p->n_busy--;
         end.done(end.arg, end.code, end.lease_ms,
-                 end.text != NULL ? end.text : "the node that keeps the lease cannot be reached");
+                 end.text != NULL ? end.text : "the node that owns the lease is unreachable");
         free(end.text);
     }
 }
@@ -229,9 +229,9 @@ static int take_introduction(struct peer *peer, const struct passed_answer *a, s
     struct links *p = peer->peers;
 
     if (a->refused.code != 0)
-        return err_set(why, ERR_NOAUTH, "it says: %s", a->refused.text);
+        return err_set(why, ERR_NOAUTH, "the peer rejected the handshake: %s", a->refused.text);
     if (!a->is_token || !p->options.knows_token(p->options.arg, a->text))
-        return err_set(why, ERR_NOAUTH, "who answers there does not know this node");
+        return err_set(why, ERR_NOAUTH, "the peer did not return this node's authentication token");
     peer->is_known = true;
     p->counts.connected++;
     log_event(peer->is_told ? LOG_LEVEL_INFO : LOG_LEVEL_DEBUG, "node_connected", "node", peer->node, "address",
@@ -247,7 +247,7 @@ static int take_answer(struct peer *peer, const struct passed_answer *a, struct 
     if (!peer->is_known)
         return take_introduction(peer, a, why);
     if (a->is_token)
-        return err_set(why, ERR_FORMAT, "it answers what was not asked");
+        return err_set(why, ERR_FORMAT, "the peer sent an unsolicited reply");
     q = question_of(peer, a->number);
     if (q != NULL)
         end_question(peer->peers, q, a->refused.code, a->lease_ms, a->refused.code != 0 ? a->refused.text : NULL);
@@ -264,7 +264,7 @@ static int take_answers(struct peer *peer, struct err *why)
         int n = passed_read((const char *)peer->in.data + at, peer->in.len - at, &a);
         if (n == ERR_MORE)
             break;
-        rc = n > 0 ? take_answer(peer, &a, why) : err_set(why, n, "what it sends are no answers");
+        rc = n > 0 ? take_answer(peer, &a, why) : err_set(why, n, "the peer sent a malformed reply");
         at += n > 0 ? (size_t)n : 0;
     }
     buf_consume(&peer->in, at);
@@ -282,7 +282,7 @@ static int read_answers(struct peer *peer, struct err *why)
     if (n < 0)
         return errno == EAGAIN || errno == EINTR ? 0 : err_set(why, ERR_IO, "%s", dial_reason(errno));
     if (n == 0 && !list_is_empty(&peer->asked))
-        return err_set(why, ERR_IO, "it has closed the connection");
+        return err_set(why, ERR_IO, "the peer closed the connection");
     if (n == 0) {
         disconnect(peer); /* it ends or begins anew, and owes nothing */
         return 0;
@@ -323,7 +323,7 @@ static int connect_peer(struct peer *peer, struct err *e)
     int fd, rc = config_listen_parse(peer->address, &at, e);
 
     if (rc != 0 || at.is_unix)
-        return rc != 0 ? rc : err_set(e, ERR_BADARG, "its address is none for other machines");
+        return rc != 0 ? rc : err_set(e, ERR_BADARG, "the peer's address is a Unix socket; expected address:port");
     listen_address(&at, &address);
     fd = socket(address.addr.ss_family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
     if (fd < 0)
@@ -443,7 +443,8 @@ static void end_late(struct peer *peer)
         if (q->deadline_ms > now_ms(peer->peers))
             return;
         if (peer->heard_ms < q->asked_ms) {
-            lose(peer, peer->state == PEER_CONNECTING ? "it does not answer" : "it is silent");
+            lose(peer, peer->state == PEER_CONNECTING ? "timeout while connecting to the peer"
+                                                      : "timeout while waiting for the peer's reply");
             return;
         }
         end_question(peer->peers, q, ERR_UNAVAILABLE, 0, NULL);

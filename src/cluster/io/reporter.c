@@ -74,14 +74,13 @@ static void check_quota(struct local_node *n)
     uint64_t threshold = n->config->quota / 100 * CLUSTER_SCARCE_PERCENT;
     for (size_t i = 0; why[0] == '\0' && cluster_member_at(n->cluster, i, &m); i++) {
         if ((uint64_t)m.db_bytes >= threshold) {
-            snprintf(why, sizeof(why), "%s has used %d %% of its quota; at 100 %% it takes no writes: `etcdctl defrag`",
+            snprintf(why, sizeof(why),
+                     "%s has used %d %% of its quota and will reject writes at 100 %%; run `etcdctl defrag`",
                      m.endpoint, CLUSTER_SCARCE_PERCENT);
         }
     }
-    const struct condition x = {.subject = "space of etcd",
-                                .severity = SEVERITY_WARNING,
-                                .is_common = true,
-                                .why = why[0] != '\0' ? why : NULL};
+    const struct condition x = {
+        .subject = "etcd storage", .severity = SEVERITY_WARNING, .is_common = true, .why = why[0] != '\0' ? why : NULL};
     alerting_report(n->env->alerting, &x);
 }
 
@@ -95,7 +94,7 @@ void node_self_check(struct local_node *n)
         const struct condition lost = {.subject = "etcd",
                                        .severity = SEVERITY_CRITICAL,
                                        .is_common = !is_reporter(n),
-                                       .why = now.failing[0] != '\0' ? now.failing : "etcd does not answer"};
+                                       .why = now.failing[0] != '\0' ? now.failing : "etcd is not responding"};
         alerting_report(n->env->alerting, &lost);
         return;
     }
@@ -106,7 +105,8 @@ void node_self_check(struct local_node *n)
         const struct condition x = {.subject = subject,
                                     .severity = SEVERITY_WARNING,
                                     .is_common = true,
-                                    .why = node.is_live ? NULL : "it has left, or gives no sign of life"};
+                                    .why =
+                                        node.is_live ? NULL : "the node left the cluster or its etcd session expired"};
         alerting_report(n->env->alerting, &x);
     }
     check_quota(n);

@@ -16,7 +16,8 @@ static int file_read(const char *path, struct buf *text, struct err *e)
     int rc = ferror(file) ? err_set(e, ERR_IO, "cannot read %s: %s", path, strerror(errno)) : 0;
     fclose(file);
     if (rc == 0 && text->failed)
-        rc = err_set(e, ERR_LIMIT, "%s is too large: a configuration has at most %d bytes", path, CONFIG_FILE_MAX);
+        rc = err_set(e, ERR_LIMIT, "%s is too large: a configuration file is limited to %d bytes", path,
+                     CONFIG_FILE_MAX);
     return rc;
 }
 

@@ -11,7 +11,7 @@
 static const char *why_held(const struct effect *x, char out[CHECKS_WHY_MAX])
 {
     char health[CHECKS_WHY_MAX];
-    snprintf(out, CHECKS_WHY_MAX, "flaps, hold %u in a row; %.120s", x->u.change.instance->checks->n_holds,
+    snprintf(out, CHECKS_WHY_MAX, "flapping, consecutive suppression %u; %.120s", x->u.change.instance->checks->n_holds,
              effect_health_reason(x, health));
     return out;
 }
@@ -24,8 +24,9 @@ static const char *why(const struct effect *x, char out[CHECKS_WHY_MAX])
     if (x->u.change.instance->owner != NULL)
         return effect_health_reason(x, out);
     if (x->u.change.new_state == STATE_LOST) {
-        return instance_is_kept(x->u.change.instance) ? "its lease is over; kept for protect_time"
-                                                      : "its lease is over, and the store does not take that";
+        return instance_is_kept(x->u.change.instance)
+                   ? "lease expired; the instance is retained for protect_time"
+                   : "lease expired, but the removal could not be written to the store";
     }
     if (x->u.change.new_state == STATE_HELD && x->u.change.old_state != STATE_LOST)
         return why_held(x, out);
@@ -48,9 +49,9 @@ static const char *why_guard_ended(const struct service *s)
 {
     uint64_t all = (uint64_t)s->n_served + s->n_failed;
     if (s->policy.protect_threshold == 0)
-        return "switched off";
+        return "protect_threshold was set to 0";
     return (uint64_t)s->n_served * 100 >= all * s->policy.protect_threshold ? "no longer below protect_threshold"
-                                                                            : "protect_time is over";
+                                                                            : "protect_time elapsed";
 }
 
 static void log_guard(enum change_kind kind, const struct service *s)

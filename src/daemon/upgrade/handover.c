@@ -77,8 +77,8 @@ int handover_connect(const struct config_listen *at, uid_t self, int *fd, struct
     return errno == ECONNREFUSED
                ? err_set(e, ERR_NOTFOUND, "there is no server on %s to replace; start without --replace",
                          listen_text(at, text))
-               : err_set(e, ERR_IO, "cannot talk to the server on %s: %s", listen_text(at, text),
-                         errno == EAGAIN ? "it does not answer" : strerror(errno));
+               : err_set(e, ERR_IO, "cannot connect to the running server on %s: %s", listen_text(at, text),
+                         errno == EAGAIN ? "connection timed out" : strerror(errno));
 }
 
 /* ── messages ── */

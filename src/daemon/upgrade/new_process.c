@@ -24,7 +24,8 @@ static int hear(struct predecessor *p, struct handover_message *m, struct err *e
 {
     int rc = handover_receive(p->fd, m);
     if (rc != 0)
-        return err_set(e, rc, "the running server %s", rc == ERR_MORE ? "does not answer" : "has ended meanwhile");
+        return err_set(e, rc, "the running server %s",
+                       rc == ERR_MORE ? "is not responding" : "exited during the upgrade");
     return strncmp(m->text, "no ", 3) == 0 ? err_set(e, ERR_UNAVAILABLE, "%s", m->text + 3) : 0;
 }
 
@@ -33,13 +34,14 @@ static int check_format(const char *text, struct err *e)
 {
     int format = 0, at = 0;
     if (sscanf(text, "rollcalld %d %n", &format, &at) != 1 || at == 0)
-        return err_set(e, ERR_FORMAT, "what answers there is no rollcalld");
+        return err_set(e, ERR_FORMAT, "the process on the upgrade socket is not rollcalld");
     return format == HANDOVER_FORMAT
                ? 0
-               : err_set(e, ERR_FORMAT,
-                         "the running server is rollcalld %s, which cannot hand over to " PACKAGE_VERSION
-                         "; restart it",
-                         text + at);
+               : err_set(
+                     e, ERR_FORMAT,
+                     "the running server is rollcalld %s, which does not support a graceful upgrade to " PACKAGE_VERSION
+                     "; restart it",
+                     text + at);
 }
 
 /* Owns the descriptors. */
@@ -58,10 +60,8 @@ static int take_sockets(const struct handover_message *m, const char *owners, st
 static int find(struct predecessor *p, const struct config *c, struct given *given, struct err *e)
 {
     struct handover_message m;
-    if (c->dns.n_listen == 0) {
-        return err_set(e, ERR_BADARG,
-                       "--replace needs an address in [dns] listen, by which the running server is found");
-    }
+    if (c->dns.n_listen == 0)
+        return err_set(e, ERR_BADARG, "--replace requires an address in [dns] listen to locate the running server");
     int rc = handover_connect(&c->dns.listen[0], privileges_user(c->server.user), &p->fd, e);
     if (rc == 0 && (rc = hear(p, &m, e)) == 0)
         rc = check_format(m.text, e);
@@ -76,7 +76,7 @@ static int find(struct predecessor *p, const struct config *c, struct given *giv
         }
         rc = strncmp(m.text, "sockets ", 8) == 0 ? take_sockets(&m, m.text + 8, given) : ERR_FORMAT;
         if (rc != 0)
-            err_set(e, rc, "cannot take the sockets of the running server: %s", err_meaning(rc));
+            err_set(e, rc, "cannot take over the sockets of the running server: %s", err_meaning(rc));
     }
     return rc;
 }
@@ -90,15 +90,16 @@ int predecessor_take_registry(struct server *s, struct err *e)
     snprintf(store, sizeof(store), "%s %s", s->env.store_vtable->name,
              s->env.store_vtable->is_durable && s->store_path != NULL ? s->store_path : "");
     if (strcmp(store, p->store) != 0) {
-        return err_set(e, ERR_BADARG, "[store] is not that of the running server (%s), which must be stopped for this",
+        return err_set(e, ERR_BADARG,
+                       "[store] differs from that of the running server (%s); stop the server to change its store",
                        p->store);
     }
     int rc = handover_say(p->fd, "give");
-    rc = rc == 0 ? hear(p, &m, e) : err_set(e, rc, "the running server has ended meanwhile");
+    rc = rc == 0 ? hear(p, &m, e) : err_set(e, rc, "the running server exited during the upgrade");
     if (rc != 0)
         return rc;
     if (sscanf(m.text, "given %" SCNu64 " %" SCNu64 " %n", &p->registry_id, &p->revision, &at) != 2 || at == 0)
-        return err_set(e, ERR_FORMAT, "cannot understand the running server: %s", m.text);
+        return err_set(e, ERR_FORMAT, "unexpected upgrade message from the running server: %s", m.text);
     bool has_memory = m.n_fds == 2;
     p->hosts = has_memory ? m.fds[0] : -1;
     p->leases = has_memory ? m.fds[1] : -1;

@@ -134,9 +134,10 @@ static bool is_of_service(pid_t pid)
 static const char *obstacle(pid_t pid)
 {
     if (getpid() == 1 || pid == 0)
-        return "the server is the first process of a container, which would end with it; replace the container";
+        return "cannot replace PID 1 of a container, because the container would stop; replace the container";
     if (supervisor_name() != NULL && !is_of_service(pid))
-        return "the server is a service of systemd's; use `systemctl reload rollcalld`, which takes a new program, too";
+        return "the server is managed by systemd; use `systemctl reload rollcalld`, which also upgrades to a new "
+               "binary";
     return NULL;
 }
 
@@ -323,7 +324,7 @@ static void on_connect(struct ev_loop *loop, struct ev_io *io, int events)
     ev_io_set(&x->on_message, x->fd, EV_READ);
     ev_io_start(loop, &x->on_message);
     if (greet(s) != 0)
-        refuse(s, "the sockets could not be sent");
+        refuse(s, "cannot send the sockets to the new process");
 }
 
 /* The loop hears of its end. */

@@ -23,7 +23,7 @@ static int read_file(const char *path, struct buf *text, struct err *e)
         if (ferror(f))
             rc = err_set(e, ERR_IO, "%.160s: %s", path, strerror(errno));
         else if (text->failed && text->len + n > ZONE_FILE_MAX)
-            rc = err_set(e, ERR_LIMIT, "%.160s: a zone file has at most 64 MiB", path);
+            rc = err_set(e, ERR_LIMIT, "%.160s: the zone file exceeds 64 MiB", path);
         else if (text->failed)
             rc = err_set(e, ERR_NOMEM, "%.160s: %s", path, err_meaning(ERR_NOMEM));
     }

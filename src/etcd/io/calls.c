@@ -33,7 +33,7 @@ static struct etcd_client *client_of(struct etcd *e)
     return (struct etcd_client *)e;
 }
 
-#define MALFORMED "an answer that cannot be read"
+#define MALFORMED "malformed response from etcd"
 
 /* An answer that cannot be read says nothing about what was done. */
 static int decoded(int code, const char **why)
@@ -182,7 +182,7 @@ static void finish_watch(const struct etcd_caller *k, int code, const char *why,
     struct etcd_watcher *w = k->arg;
     struct etcd_watch_handler handler = w->handler;
     free(w);
-    handler.ended(handler.arg, code != 0 ? code : ERR_UNAVAILABLE, code != 0 ? why : "etcd has ended the watch");
+    handler.ended(handler.arg, code != 0 ? code : ERR_UNAVAILABLE, code != 0 ? why : "etcd canceled the watch");
 }
 
 static void end_watch(const struct etcd_caller *k, int code, const char *why)
@@ -200,10 +200,10 @@ static void cancelled(const struct etcd_caller *k, const struct etcd_news *news)
     if (is_denied && k->client->user != NULL && etcd_rpc_log_in_again(w->rpc))
         return;
     if (news->compacted != 0)
-        snprintf(why, sizeof(why), "revision %lld is compacted, the oldest is %lld", (long long)w->next,
+        snprintf(why, sizeof(why), "revision %lld is compacted; the oldest available is %lld", (long long)w->next,
                  (long long)news->compacted);
     else
-        snprintf(why, sizeof(why), "%s", news->reason[0] != '\0' ? news->reason : "etcd has ended the watch");
+        snprintf(why, sizeof(why), "%s", news->reason[0] != '\0' ? news->reason : "etcd canceled the watch");
     end_watch(k, news->compacted != 0 ? ERR_NOTFOUND : is_denied ? ERR_NOAUTH : ERR_UNAVAILABLE, why);
 }
 

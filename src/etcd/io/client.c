@@ -160,14 +160,14 @@ static int parse_endpoint(const char *text, bool has_tls, struct etcd_endpoint *
     if (is_https || strncmp(at, "http://", 7) == 0) {
         if (is_https != has_tls)
             return err_set(e, ERR_BADARG, "endpoint %s: %s", text,
-                           has_tls ? "it is in the clear, but TLS is configured"
-                                   : "it needs TLS, which is not configured");
+                           has_tls ? "uses http://, but TLS is configured"
+                                   : "uses https://, but TLS is not configured");
         at += is_https ? 8 : 7;
     }
     int n = at[0] == '[' ? sscanf(at, "[%255[0-9a-fA-F:.]]%7s", p->host, rest)
                          : sscanf(at, "%255[^][:/ ]%7s", p->host, rest);
     if (n < 1 || (n == 2 && (sscanf(rest, ":%5u%c", &port, &end) != 1 || port == 0 || port > 65535)))
-        return err_set(e, ERR_BADARG, "endpoint %s: not an address or a name, with or without a port", text);
+        return err_set(e, ERR_BADARG, "invalid endpoint %s: expected host or host:port", text);
     p->port = (uint16_t)port;
     snprintf(p->text, sizeof(p->text), at[0] == '[' ? "[%s]:%u" : "%s:%u", p->host, port);
     return 0;
@@ -181,9 +181,9 @@ static int copy(const char *from, char **to, struct err *e)
 
 static int fill(struct etcd_client *c, const struct etcd_client_options *o, struct err *e)
 {
-    int rc = o->n_endpoints > 0 ? 0 : err_set(e, ERR_BADARG, "no endpoint of etcd is given");
+    int rc = o->n_endpoints > 0 ? 0 : err_set(e, ERR_BADARG, "no etcd endpoint is configured");
     if (rc == 0 && (o->user == NULL) != (o->password == NULL))
-        rc = err_set(e, ERR_BADARG, "a user of etcd and his password are needed, not one of them");
+        rc = err_set(e, ERR_BADARG, "etcd authentication requires both a user and a password");
     if (rc == 0)
         rc = copy(o->user, &c->user, e);
     if (rc == 0)

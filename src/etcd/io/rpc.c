@@ -131,11 +131,11 @@ static void on_timer(struct ev_loop *loop, ev_timer *timer, int events)
     struct etcd_client *c = r->caller.client;
     struct etcd_endpoint *doubtful = r->call != NULL && r->needs_leader ? r->endpoint : NULL;
     if (r->call != NULL || c->why[0] == '\0')
-        fail(r, ERR_UNAVAILABLE, "no answer in time");
+        fail(r, ERR_UNAVAILABLE, "request timed out");
     else
         finish(r, ERR_UNAVAILABLE, c->why, (struct etcd_bytes){0});
     if (doubtful != NULL)
-        etcd_endpoint_doubt(doubtful, "no answer in time");
+        etcd_endpoint_doubt(doubtful, "request timed out");
 }
 
 /* ── sending ── */

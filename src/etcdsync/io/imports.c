@@ -34,7 +34,7 @@ static int on_place(void *arg, const struct import_instance *i, const char *key,
     char origin[sizeof(IMPORT_ORIGIN) + IMPORT_KEY_MAX];
     const char *file = registry_origin(m->env->registry, i->service, i->desc->id, ORIGIN_FILE);
     if (file != NULL) {
-        return err_set(e, ERR_BADARG, "instance \"%s\" of service \"%s\" is defined by %.128s, too", i->desc->id,
+        return err_set(e, ERR_BADARG, "instance \"%s\" of service \"%s\" is already defined by %.128s", i->desc->id,
                        i->service, file);
     }
     snprintf(origin, sizeof(origin), IMPORT_ORIGIN "%s", key);

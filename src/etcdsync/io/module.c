@@ -46,7 +46,7 @@ static void on_event(void *self, enum module_event event)
         exports_turn(s->exports);
     } else if (event == MODULE_CERTIFICATE_CHECK && s->env->cluster == NULL) {
         etcd_read_certificate_expiry(s->config, &s->certificate_expiry_us);
-        alerting_check_certificate(s->env->alerting, "certificate of [etcd]", s->certificate_expiry_us);
+        alerting_check_certificate(s->env->alerting, "etcd client certificate", s->certificate_expiry_us);
     }
 }
 
@@ -66,7 +66,7 @@ static uint64_t next_ms(const void *self)
 static void status(const void *self, struct module_status *out)
 {
     if (!imports_is_ready(((const struct etcdsync *)self)->imports)) {
-        out->not_ready = "what others have in etcd is not known yet";
+        out->not_ready = "the initial import from etcd has not finished yet";
         out->is_syncing = true;
     }
 }

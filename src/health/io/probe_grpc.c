@@ -95,11 +95,12 @@ static void on_ended(void *arg, const struct grpc_end *end)
         return;
     }
     if (status == SERVICE_UNKNOWN)
-        snprintf(text, sizeof(text), "the server knows no service \"%.128s\"", p->spec->path);
+        snprintf(text, sizeof(text), "unknown gRPC service \"%.128s\"", p->spec->path);
     else if (end->status == GRPC_UNIMPLEMENTED)
-        snprintf(text, sizeof(text), "the server has no grpc.health.v1");
+        snprintf(text, sizeof(text), "the server does not implement grpc.health.v1");
     else if (end->status == GRPC_OK)
-        snprintf(text, sizeof(text), "%s", status == NOT_SERVING ? "NOT_SERVING" : "neither SERVING nor NOT_SERVING");
+        snprintf(text, sizeof(text), "%s",
+                 status == NOT_SERVING ? "NOT_SERVING" : "the gRPC health status is neither SERVING nor NOT_SERVING");
     else
         snprintf(text, sizeof(text), "%s", end->why);
     finish(p, CHECK_CRITICAL, text);
@@ -109,13 +110,13 @@ static void on_opened(void *arg)
 {
     struct probe *p = arg;
     if (!grpc_is_ready(p->grpc)) { /* its greeting was also its goodbye */
-        finish(p, CHECK_CRITICAL, "the server is about to end");
+        finish(p, CHECK_CRITICAL, "the gRPC server is shutting down");
         return;
     }
     struct grpc_request r = {
         .path = PATH, .message = p->request, .len = p->len, .timeout_ms = p->spec->timeout_ms + LATER_MS};
     if (grpc_call(p->grpc, &r, &(struct grpc_handler){.arg = p, .ended = on_ended}) == NULL)
-        finish(p, CHECK_NONE, "no memory");
+        finish(p, CHECK_NONE, "out of memory");
 }
 
 static void on_closed(void *arg, int code, const char *why)
@@ -162,7 +163,7 @@ int probe_grpc_start(struct probe_grpc *g, const struct probe_job *job, struct e
 {
     struct probe *p = calloc(1, sizeof(*p));
     if (p == NULL)
-        return err_set(e, ERR_NOMEM, "no memory for a probe");
+        return err_set(e, ERR_NOMEM, "cannot start the probe: out of memory");
     Pb__HealthCheckRequest m;
     pb__health_check_request__init(&m);
     m.service = (char *)(uintptr_t)job->spec->path;

@@ -81,7 +81,7 @@ static void explain(const struct probe_transfer *t, CURLcode code, long os_errno
     } else if (code == CURLE_COULDNT_RESOLVE_HOST) {
         snprintf(out, cap, "cannot resolve %s", t->spec->host);
     } else if (code == CURLE_GOT_NOTHING) {
-        snprintf(out, cap, "connection closed without an answer");
+        snprintf(out, cap, "connection closed without a response");
     } else if (os_errno != 0 &&
                (code == CURLE_COULDNT_CONNECT || code == CURLE_RECV_ERROR || code == CURLE_SEND_ERROR)) {
         const char *text = strerrordesc_np((int)os_errno);
@@ -287,11 +287,11 @@ int probe_net_start(struct probe_net *n, const struct probe_job *job, struct err
 {
     struct probe_transfer *t = transfer_get(n);
     if (t == NULL)
-        return err_set(e, ERR_NOMEM, "no memory for a transfer");
+        return err_set(e, ERR_NOMEM, "cannot start the request: out of memory");
     list_push(&n->running, &t->link);
     if (!set_job(n, t, job) || curl_loop_add(t->loop, t->easy) != 0) {
         transfer_put_back(n, t);
-        return err_set(e, ERR_NOMEM, "no memory for a transfer");
+        return err_set(e, ERR_NOMEM, "cannot start the request: out of memory");
     }
     return 0;
 }

@@ -80,7 +80,7 @@ static bool needs_name(const struct probe_job *job)
 int prober_start(struct prober *p, const struct probe_job *job, struct err *e)
 {
     if (lookups_are_too_many(&p->lookups, clock_mono_ms()) && needs_name(job))
-        return err_set(e, ERR_LIMIT, "too many names are looked up in vain: do the name servers of this host answer?");
+        return err_set(e, ERR_LIMIT, "too many host name lookups are stalled; check this host's name servers");
     switch (job->spec->type) {
     case CHECK_HTTP:
     case CHECK_HTTPS:
@@ -96,7 +96,7 @@ int prober_start(struct prober *p, const struct probe_job *job, struct err *e)
     case CHECK_TTL:
         break;
     }
-    return err_set(e, ERR_BADARG, "nothing probes %s checks", check_type_name(job->spec->type));
+    return err_set(e, ERR_BADARG, "cannot probe checks of type %s", check_type_name(job->spec->type));
 }
 
 static void warn_of_root(const struct config_script *scripts, size_t n)

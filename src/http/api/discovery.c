@@ -228,9 +228,9 @@ static enum http_outcome discover(struct http_call *call, const json_t *request)
     char version[24];
     struct json j;
     if (!json_is_array(names) || json_array_size(names) == 0 || json_array_size(names) > CLUSTERS_MAX)
-        return http_fail(call, 400, "resource_names must name 1 to %d clusters", CLUSTERS_MAX);
+        return http_fail(call, 400, "resource_names must list 1 to %d clusters", CLUSTERS_MAX);
     if (has_twins(call, names))
-        return http_fail(call, 400, "resource_names has a service twice");
+        return http_fail(call, 400, "resource_names lists a service twice");
     snprintf(version, sizeof(version), "%016" PRIx64, version_of(call, names));
     if (known != NULL && strcmp(known, version) == 0) {
         (void)!http_reply_begin(call, 304, NULL);

@@ -23,7 +23,7 @@ enum http_outcome own_history(struct http_call *call)
     if (service != NULL && service_name_check(service, &e) != 0)
         return http_fail(call, 400, "%s", e.text);
     if (count != NULL && (count[0] == '\0' || count[strspn(count, "0123456789")] != '\0'))
-        return http_fail(call, 400, "count should be a number");
+        return http_fail(call, 400, "invalid count: expected a number");
     if (service != NULL)
         (void)label_fold(service, folded);
     if (!own_begin(call, &j))

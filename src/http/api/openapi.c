@@ -72,10 +72,10 @@ static void operation(struct json *j, const char *method, const struct http_rout
         json_close(j, ']');
     }
     json_open(j, "responses", '{');
-    response(j, "200", "Done, or what was asked for.");
+    response(j, "200", "The request succeeded.");
     if (r->right != RIGHT_NONE)
-        response(j, "403", "The token may not do this.");
-    response(j, "default", "A text says what is wrong.");
+        response(j, "403", "The token does not permit this operation.");
+    response(j, "default", "The request failed; the body contains the error message.");
     json_close(j, '}');
     json_close(j, '}');
 }
@@ -153,6 +153,6 @@ static enum http_outcome openapi(struct http_call *call)
 
 const struct http_route http_openapi_routes[] = {
     {HTTP_GET, "/v1/openapi.json", RIGHT_NONE, openapi, .query = "pretty",
-     .help = "This list, as an OpenAPI description."},
+     .help = "Returns the OpenAPI description of this API."},
     {.pattern = NULL},
 };

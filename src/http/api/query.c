@@ -45,11 +45,11 @@ static enum http_outcome begin(struct http_call *call)
     q->type_name = type != NULL && *type != '\0' ? type : "A";
     q->type = message_type(q->type_name);
     if (name == NULL || *name == '\0')
-        return http_fail(call, 400, "which name? ?name=web.service.local&type=SRV");
+        return http_fail(call, 400, "missing name parameter; example: ?name=web.service.local&type=SRV");
     if (dns_name_parse(name, &q->name, &e) != 0)
         return http_fail(call, 400, "%s", e.text);
     if (q->type == 0)
-        return http_fail(call, 400, "there is no type \"%.16s\"; A, AAAA, SRV and TXT are asked for most",
+        return http_fail(call, 400, "unknown record type \"%.16s\"; common types are A, AAAA, SRV and TXT",
                          q->type_name);
     return HTTP_WAIT;
 }
@@ -101,8 +101,8 @@ static void say_left_out(struct json *j, const struct instance *i)
     for (uint16_t k = 0; k < instance_n_checks(i) && output == NULL; k++)
         if (i->checks->states[k].status == CHECK_CRITICAL)
             output = i->checks->states[k].output;
-    snprintf(text, sizeof(text), "%s is left out: it is %s%s%s.", i->desc->id, instance_state_name(i->state),
-             output != NULL ? ", and its check said: " : "", output != NULL ? output : "");
+    snprintf(text, sizeof(text), "%s is excluded because its state is %s%s%s.", i->desc->id,
+             instance_state_name(i->state), output != NULL ? "; check output: " : "", output != NULL ? output : "");
     json_text(j, NULL, text);
 }
 
@@ -116,14 +116,14 @@ static void say_whose(struct json *j, struct publish_whose w)
         n_served += instance_is_served(i);
     if (w.is_id)
         snprintf(text, sizeof(text),
-                 "This is the instance %s of %s; by its own name it is answered whatever its state.", w.label,
+                 "This is the instance %s of %s; an instance name resolves regardless of its health.", w.label,
                  w.service->name);
     else
-        snprintf(text, sizeof(text), "%u instance%s of %s%s%s, %u of them in the answers.", n, n == 1 ? "" : "s",
+        snprintf(text, sizeof(text), "%u instance%s of %s%s%s, %u of them included in responses.", n, n == 1 ? "" : "s",
                  w.service->name, w.label[0] != '\0' ? " with " : "", w.label, n_served);
     json_text(j, NULL, text);
     if (!w.is_id && w.service->is_guarded)
-        json_text(j, NULL, "Too few are well, so the guard has those answered that failed, too.");
+        json_text(j, NULL, "Too few instances are healthy, so protection mode also serves the failed ones.");
     while (!w.is_id && n_told < TOLD_MAX && (i = publish_whose_next(&again)) != NULL) {
         if (!instance_is_served(i)) {
             say_left_out(j, i);
@@ -146,10 +146,10 @@ static void say_at_address(struct json *j, const struct publish_whose *w)
 static const char *meaning(const char *rcode)
 {
     if (strcmp(rcode, "REFUSED") == 0)
-        return "The name is in none of the domains of this server.";
+        return "The name is outside this server's domains.";
     if (strcmp(rcode, "NXDOMAIN") == 0)
-        return "No instance is registered by this name, and no static record has it.";
-    return strcmp(rcode, "NOERROR") == 0 ? "The name is a static one." : "";
+        return "No registered instance or static record has this name.";
+    return strcmp(rcode, "NOERROR") == 0 ? "The name is defined by static zone data." : "";
 }
 
 static void write_why(struct json *j, const struct query *q, const struct publish_whose *whose, const char *rcode)
@@ -161,9 +161,9 @@ static void write_why(struct json *j, const struct query *q, const struct publis
     else if (whose->n_at_address == 0)
         json_text(j, NULL, meaning(rcode));
     if (strcmp(rcode, "NOERROR") == 0 && wire_get16(q->packet + 6) == 0)
-        json_text(j, NULL, "So there is no record of this type.");
+        json_text(j, NULL, "The name has no record of this type.");
     if (q->flags == 0)
-        json_text(j, NULL, "Other clusters are asked, and clients get what these have.");
+        json_text(j, NULL, "DNS queries for this name fail over to other clusters.");
     json_close(j, ']');
 }
 
@@ -212,7 +212,7 @@ static enum http_outcome reply(struct http_call *call, const struct query *q, si
 enum http_outcome own_query(struct http_call *call)
 {
     if (call->server->reader == NULL)
-        return http_fail(call, 503, "this server answers no DNS");
+        return http_fail(call, 503, "this server does not serve DNS");
     if (call->state == NULL && begin(call) == HTTP_REPLIED)
         return HTTP_REPLIED;
     struct query *q = call->state;
@@ -221,7 +221,7 @@ enum http_outcome own_query(struct http_call *call)
     if (len > 0)
         return reply(call, q, len);
     if (q->is_theirs)
-        return http_fail(call, 404, "this name is in the domain of another cluster, which answers it over DNS only");
+        return http_fail(call, 404, "this name belongs to another cluster and can only be queried over DNS");
     call->wait = (struct http_wait){.topic = TOPIC_ALL, .until_ms = call->server->time->now_ms};
     return HTTP_WAIT;
 }

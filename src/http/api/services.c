@@ -223,7 +223,7 @@ enum http_outcome own_drain(struct http_call *call)
     const char *drain = http_param(call, "drain");
     bool is_off = drain != NULL && strcmp(drain, "no") == 0;
     if (drain == NULL || (!is_off && strcmp(drain, "yes") != 0))
-        return http_fail(call, 400, "what is to be done? drain=yes or drain=no");
+        return http_fail(call, 400, "missing or invalid drain parameter: expected drain=yes or drain=no");
     return act(call, EVENT_DRAIN, is_off);
 }
 

@@ -163,7 +163,8 @@ static int read_leaving(const json_t *json, struct leaving *l, struct err *e)
     snprintf(l->node, sizeof(l->node), "%s", node);
     snprintf(l->service_id, sizeof(l->service_id), "%s", service_id != NULL ? service_id : "");
     if (l->service_id[0] == '\0' && check_id != NULL && check_id[0] != '\0')
-        return err_set(e, ERR_BADARG, "A check belongs to its service here: register that again without it");
+        return err_set(e, ERR_BADARG,
+                       "Cannot deregister a check separately: register its service again without the check");
     return 0;
 }
 

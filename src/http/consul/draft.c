@@ -22,7 +22,7 @@ int consul_text(const json_t *object, const char *key, const char **out, struct 
 {
     const json_t *value = consul_member(object, key);
     *out = json_string_value(value);
-    return value == NULL || *out != NULL ? 0 : err_set(e, ERR_BADARG, DECODE_FAILED ": %s: a string is expected", key);
+    return value == NULL || *out != NULL ? 0 : err_set(e, ERR_BADARG, DECODE_FAILED ": %s: expected a string", key);
 }
 
 enum check_status consul_read_status(const char *text)

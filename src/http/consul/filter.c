@@ -221,7 +221,7 @@ int http_filter_check(const char *text, struct err *e)
 {
     bool is_wrong = false;
     if (text != NULL && strlen(text) > TEXT_MAX)
-        return err_set(e, ERR_BADARG, "a filter has at most %d bytes", TEXT_MAX);
+        return err_set(e, ERR_BADARG, "the filter exceeds %d bytes", TEXT_MAX);
     if (text != NULL && text[0] != '\0')
         (void)decide(text, NULL, &is_wrong);
     return is_wrong ? err_set(e, ERR_BADARG, "Failed to create boolean expression evaluator: \"%.100s\"", text) : 0;

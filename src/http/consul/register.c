@@ -52,7 +52,7 @@ json_t *consul_body(struct http_call *call)
     json_error_t e;
     json_t *json = json_loadb(call->request->body, call->request->body_len, 0, &e);
     if (json == NULL || !json_is_object(json)) {
-        (void)http_fail(call, 400, "Request decode failed: %s", json == NULL ? e.text : "an object is expected");
+        (void)http_fail(call, 400, "Request decode failed: %s", json == NULL ? e.text : "expected an object");
         json_decref(json);
         return NULL;
     }
@@ -234,7 +234,7 @@ enum http_outcome consul_check_register(struct http_call *call)
     else if (name == NULL || name[0] == '\0')
         out = http_fail(call, 400, "Missing check name");
     else if (service_id == NULL || service_id[0] == '\0')
-        out = http_fail(call, 400, "Missing ServiceID: a check belongs to a service here, not to a node");
+        out = http_fail(call, 400, "Missing ServiceID: node-level checks are not supported");
     else if ((i = http_ids_service(call->server->ids, service_id)) == NULL)
         out = http_fail(call, 500, "ServiceID \"%.200s\" does not exist", service_id);
     else
@@ -298,7 +298,7 @@ enum http_outcome consul_catalog_register(struct http_call *call)
     if (rc == 0 && (node == NULL || address == NULL))
         rc = err_set(&d.error, ERR_BADARG, "Must provide node and address");
     if (rc == 0 && !json_is_object(service))
-        rc = err_set(&d.error, ERR_BADARG, "Must provide a service: a node alone is not kept here");
+        rc = err_set(&d.error, ERR_BADARG, "Must provide a service: nodes without services are not supported");
     rc = rc == 0 ? consul_draft_read(&d, service, "service") : rc;
     rc = rc == 0 ? take_status(&d, json) : rc;
     if (rc == 0 && strcmp(node, call->server->node) != 0)

@@ -153,7 +153,7 @@ static void on_event(void *self, enum module_event event)
     else if (event == MODULE_FINISH)
         httpd_finish(s->httpd);
     else if (event == MODULE_CERTIFICATE_CHECK)
-        alerting_check_certificate(s->env->alerting, "certificate of [http]", s->certificate_expiry_us);
+        alerting_check_certificate(s->env->alerting, "HTTPS certificate", s->certificate_expiry_us);
 }
 
 static void on_change(void *self, const struct effect *change)

@@ -216,7 +216,8 @@ int httpd_new(struct module_env *env, const char *address, const struct httpd_tl
     h->wants_certificate = tls != NULL && tls->client_ca != NULL;
     if (rc != 0) {
         httpd_free(h);
-        return err_set(e, rc, "http: %s", rc == ERR_BADARG ? "certificate and key cannot be used" : err_meaning(rc));
+        return err_set(e, rc, "http: %s",
+                       rc == ERR_BADARG ? "cannot load the TLS certificate and key" : err_meaning(rc));
     }
     h->last_id = core_add_reply_handler(env->core, on_reply, h); /* request IDs count up from the tag */
     *out = h;

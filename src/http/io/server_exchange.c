@@ -159,7 +159,7 @@ static enum MHD_Result send_reply(struct exchange *x)
     if (x->has_slept)
         (void)MHD_set_connection_option(x->connection, MHD_CONNECTION_OPTION_TIMEOUT, 0U);
     if (r != NULL && r->sent == NULL && r->body.len > REPLY_SMALL && x->httpd->replies > REPLIES_MAX) {
-        (void)http_fail(&x->call, 503, "too many large replies are not read yet");
+        (void)http_fail(&x->call, 503, "too many large responses are waiting for slow clients; try again later");
         r = x->call.reply;
     }
     if (r == NULL || r->body.failed)
@@ -270,11 +270,11 @@ void exchange_begin(struct exchange *x)
     int rc = http_target_parse(x->target, &x->request.target);
     *call = (struct http_call){.server = &x->httpd->server, .request = &x->request};
     if (rc != 0)
-        (void)http_fail(call, 400, rc == ERR_LIMIT ? "too many parameters" : "this is no path, or has a bad %%");
+        (void)http_fail(call, 400, rc == ERR_LIMIT ? "too many parameters" : "invalid request path or %% encoding");
     else if (x->body.failed)
         (void)http_fail(call, 500, "%s", err_meaning(ERR_NOMEM));
     else if (!peer_is_known(x->peer, x->connection))
-        (void)http_fail(call, 403, "a certificate is needed that [http] tls_client_ca has signed");
+        (void)http_fail(call, 403, "a client certificate signed by [http] tls_client_ca is required");
     else if (http_call_begin(call, &x->httpd->server, &x->request)) {
         exchange_run(x, NULL, false);
         return;
@@ -287,11 +287,11 @@ void exchange_begin(struct exchange *x)
 static bool is_refused(struct exchange *x)
 {
     if (x->is_ambiguous)
-        (void)http_fail(&x->call, 400, "the length or the host is said twice");
+        (void)http_fail(&x->call, 400, "duplicate or conflicting Host, Content-Length or Transfer-Encoding headers");
     else if (x->is_too_large)
-        (void)http_fail(&x->call, 413, "the body has more than %u bytes", x->httpd->config->body_max);
+        (void)http_fail(&x->call, 413, "the request body exceeds %u bytes", x->httpd->config->body_max);
     else if (x->is_one_too_many)
-        (void)http_fail(&x->call, 503, "too many large bodies at the same time");
+        (void)http_fail(&x->call, 503, "too many concurrent requests with large bodies; try again later");
     return x->is_ambiguous || x->is_too_large || x->is_one_too_many;
 }
 

@@ -125,7 +125,7 @@ void alerting_check_certificate(struct alerting *n, const char *subject, uint64_
     char why[64], date[CLOCK_TEXT_MAX];
     if (expiry_us == 0)
         return;
-    snprintf(why, sizeof(why), "it ends at %s", clock_format(expiry_us, CLOCK_ISO, date));
+    snprintf(why, sizeof(why), "expires at %s", clock_format(expiry_us, CLOCK_ISO, date));
     bool is_near = n->env->time->wall_us + EXPIRY_WARNING_US > expiry_us;
     const struct condition c = {.subject = subject, .severity = SEVERITY_WARNING, .why = is_near ? why : NULL};
     alerting_report(n, &c);

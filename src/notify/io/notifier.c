@@ -97,8 +97,8 @@ static void on_end(void *arg, uint64_t number, const struct program_result *end)
     else
         delivery_end(d, is_mail && is_refused(end) ? ERR_BADARG : ERR_IO,
                      is_mail && strstr(end->output, "Permission denied") != NULL
-                         ? "if it gains rights when it starts, it cannot here: without command the mail server of this "
-                           "host gets the mail"
+                         ? "setuid and setgid programs do not work in the sandbox; remove the command option to use "
+                           "the local mail server"
                          : "",
                      "%s", program_describe(end, text, sizeof(text)));
 }
@@ -195,8 +195,8 @@ static void send_syslog(struct delivery *d)
     int fd = socket(AF_UNIX, SOCK_DGRAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
     ssize_t n = fd < 0 ? -1 : sendto(fd, d->body.data, d->body.len, MSG_NOSIGNAL, (struct sockaddr *)&to, sizeof(to));
     if (n < 0)
-        delivery_end(d, ERR_IO, errno == ENOENT ? "is there a syslog daemon on this host?" : "", "%s: %s", path,
-                     strerror(errno));
+        delivery_end(d, ERR_IO, errno == ENOENT ? "check that a syslog daemon is running on this host" : "", "%s: %s",
+                     path, strerror(errno));
     else
         delivery_end(d, 0, "", "%s", path);
     if (fd >= 0)
@@ -338,7 +338,7 @@ void notifier_free(struct notifier *n)
         if (d->done == NULL)
             continue;
         if (!ev_is_active(&d->ending))
-            delivery_end(d, ERR_IO, "", "given up: the server ends, or reads its configuration anew");
+            delivery_end(d, ERR_IO, "", "delivery canceled by a shutdown or configuration reload");
         give(d);
     }
     program_runner_free(n->programs);

@@ -41,7 +41,7 @@ int notifiers_test(struct notifiers *n, const char *name, notifier_done_fn *done
     if (to == NULL)
         return err_set(e, ERR_BADARG, "there is no section [notify %.63s]", name);
     if (notifier_is_testing(*to))
-        return err_set(e, ERR_LIMIT, "a sample for %s is on its way already", name);
+        return err_set(e, ERR_LIMIT, "a test notification for %s is already in progress", name);
     notifier_send(*to, &m, done, arg);
     return 0;
 }

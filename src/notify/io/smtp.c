@@ -103,7 +103,7 @@ static void follow(struct transfer *t, char kind)
         s->step = SMTP_MESSAGE;
         say_message(t);
     } else {
-        (void)snprintf(t->error, sizeof(t->error), "it says what nobody expects");
+        (void)snprintf(t->error, sizeof(t->error), "unexpected SMTP reply");
         end(t, s->step == SMTP_MESSAGE && kind == '2' ? CURLE_OK : CURLE_SEND_ERROR);
     }
 }
@@ -137,7 +137,7 @@ static void on_io(struct ev_loop *loop, ev_io *io, int events)
         buf_append(&t->smtp.in, some, n);
         if (code != CURLE_OK || n == 0 || t->received > REPLIES_MAX || t->smtp.in.failed) {
             (void)snprintf(t->error, sizeof(t->error), "%s",
-                           n == 0 ? "it has closed the connection" : "it says too much");
+                           n == 0 ? "the mail server closed the connection" : "SMTP reply too long");
             end(t, CURLE_RECV_ERROR);
         } else {
             take_lines(t);
@@ -148,7 +148,7 @@ static void on_io(struct ev_loop *loop, ev_io *io, int events)
 static void on_late(struct ev_loop *loop, ev_timer *timer, int events)
 {
     struct transfer *t = timer->data;
-    (void)snprintf(t->error, sizeof(t->error), "no answer in time");
+    (void)snprintf(t->error, sizeof(t->error), "request timed out");
     end(t, CURLE_OPERATION_TIMEDOUT);
 }
 

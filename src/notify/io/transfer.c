@@ -45,30 +45,33 @@ static void host_of(const struct config_notify *c, char out[CONFIG_HOST_MAX + 1]
 
 static const char *remedy_of(const struct transfer *t, CURLcode code)
 {
-    static const char firewall[] = "does it listen there, and does a firewall let this host through?";
+    static const char firewall[] = "check that the server listens on this address and that no firewall blocks it";
     bool is_mail = t->delivery->owner->config->type == CONFIG_NOTIFY_MAIL;
     double connected_s = 0.;
     switch (code) {
     case CURLE_USE_SSL_FAILED:
-        return "it offers no STARTTLS: server = smtps://..., or tls = no if nobody can listen on the way there";
+        return "the server does not offer STARTTLS; use server = smtps://..., or tls = no on a trusted network";
     case CURLE_PEER_FAILED_VERIFICATION:
     case CURLE_SSL_CACERT_BADFILE:
-        return "ca_file names who has signed its certificate; the name in it must be the one that is configured";
+        return "set ca_file to the CA that signed the server's certificate, and check that the certificate matches the "
+               "host name";
     case CURLE_LOGIN_DENIED:
-        return "user and password, or password_file, are not what it knows";
+        return "the login was rejected; check user and password, or password_file";
     case CURLE_COULDNT_RESOLVE_HOST:
-        return "is the name right?";
+        return "check the host name";
     case CURLE_COULDNT_CONNECT:
         return firewall;
     case CURLE_SSL_CONNECT_ERROR:
-        return "if it speaks no TLS there, it wants smtp:// or http://";
+        return "if the server does not use TLS on this port, use smtp:// or http://";
     case CURLE_OPERATION_TIMEDOUT:
         curl_easy_getinfo(t->easy, CURLINFO_CONNECT_TIME, &connected_s);
         return connected_s == 0.               ? firewall
-               : is_mail && t->said[0] == '\0' ? "if it speaks TLS from the beginning, it wants smtps://"
+               : is_mail && t->said[0] == '\0' ? "if the server uses implicit TLS, use smtps://"
                                                : "";
     default:
-        return strncmp(t->refusal, "530", 3) == 0 ? "it wants a login: user and password, or password_file" : "";
+        return strncmp(t->refusal, "530", 3) == 0
+                   ? "the server requires a login; set user and password, or password_file"
+                   : "";
     }
 }
 
@@ -85,8 +88,8 @@ static void end_failed(struct transfer *t, CURLcode code)
     bool is_final = t->refusal[0] == '5' && is_about_mail && strncmp(t->refusal, "530", 3) != 0;
     host_of(t->delivery->owner->config, host);
     if (t->refused != 0 && (size_t)__builtin_popcount(t->refused) == t->delivery->owner->config->n_to)
-        delivery_end(t->delivery, is_final ? ERR_BADARG : ERR_IO, remedy_of(t, code), "%s takes nothing for %s", host,
-                     buf_cstr(&t->refusals));
+        delivery_end(t->delivery, is_final ? ERR_BADARG : ERR_IO, remedy_of(t, code), "%s rejected all recipients: %s",
+                     host, buf_cstr(&t->refusals));
     else
         delivery_end(t->delivery, is_final ? ERR_BADARG : ERR_IO, remedy_of(t, code), "%s: %s", host,
                      t->refusal[0] != '\0' ? t->refusal : why);
@@ -100,8 +103,8 @@ static void end_delivered(struct transfer *t)
     for (size_t i = 0; i < c->n_to; i++)
         if ((t->refused & UINT32_C(1) << i) == 0)
             buf_printf(&to, "%s%s", to.len > 0 ? ", " : "", c->to[i]);
-    delivery_end(t->delivery, 0, t->refused != 0 ? "is the address right?" : "", "%s%s%s", buf_cstr(&to),
-                 t->refused != 0 ? "; but not to " : "", buf_cstr(&t->refusals));
+    delivery_end(t->delivery, 0, t->refused != 0 ? "check the recipient address" : "", "%s%s%s", buf_cstr(&to),
+                 t->refused != 0 ? "; rejected: " : "", buf_cstr(&t->refusals));
     buf_fini(&to);
 }
 
@@ -120,13 +123,13 @@ static void end_webhook(struct transfer *t)
     if (status >= 200 && status < 300)
         delivery_end(d, 0, "", "%s", host);
     else if (status == 400 || status == 413 || status == 415 || status == 422)
-        delivery_end(d, ERR_BADARG, "does it expect another format?", "%s: HTTP %ld%s%s", host, status, colon,
-                     t->refusal);
+        delivery_end(d, ERR_BADARG, "check that the format option matches what the webhook expects", "%s: HTTP %ld%s%s",
+                     host, status, colon, t->refusal);
     else
         delivery_end(d, ERR_IO,
-                     status == 401 || status == 403  ? "it wants another user, password or secret"
-                     : status == 404                 ? "url should name another path"
-                     : status >= 300 && status < 400 ? "url should name where this leads to"
+                     status == 401 || status == 403  ? "check the webhook's user, password or secret"
+                     : status == 404                 ? "check the path in the url option"
+                     : status >= 300 && status < 400 ? "redirects are not followed; set url to the redirect target"
                                                      : "",
                      "%s: HTTP %ld%s%s", host, status, colon, t->refusal);
 }

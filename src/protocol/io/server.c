@@ -141,7 +141,7 @@ static void on_accepted(void *control, int fd, const struct sockaddr_storage *fr
     if (c->n_conns >= c->limits.clients && !list_is_empty(&c->unknown))
         control_release(CONTAINER_OF(c->unknown.next, struct conn, unknown));
     if (c->n_conns >= c->limits.clients)
-        refuse(c, fd, "-LIMIT too many clients; the server's limit is the option clients\r\n");
+        refuse(c, fd, "-LIMIT too many clients; the limit is set by [registry] clients\r\n");
     else if (seat_client(c, fd) != 0)
         refuse(c, fd, "-UNAVAILABLE out of memory\r\n");
 }

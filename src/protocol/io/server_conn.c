@@ -138,7 +138,7 @@ static void settle_reply(struct conn *c, struct buf *out, size_t mark)
     out->len = mark;
     out->failed = false;
     out->limit += ERROR_ROOM;
-    resp_error(&w, err_word(ERR_LIMIT), "the reply does not fit in the connection's output (output_max)");
+    resp_error(&w, err_word(ERR_LIMIT), "the reply exceeds the output buffer limit (output_max)");
     out->limit -= ERROR_ROOM;
 }
 

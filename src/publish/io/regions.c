@@ -55,10 +55,11 @@ static void check_instance(struct region_log *s, const char *service, const stru
     const char *region = attribute_text(d, ATTRIBUTE_REGION);
     if (region != NULL) {
         check_name(s, service, d->id, region,
-                   "it has no section [region NAME]: clients of all regions get the instance");
+                   "the region has no [region NAME] section, so the instance is served to clients of all regions");
     }
     for (size_t i = 0; i < r->n_addresses; i++)
-        check_name(s, service, d->id, r->addresses[i].region, "it has no section [region NAME]: nobody gets its ADDR");
+        check_name(s, service, d->id, r->addresses[i].region,
+                   "the region has no [region NAME] section, so the instance's ADDR for it is unused");
 }
 
 static void on_change(void *self, const struct effect *change)
@@ -96,9 +97,10 @@ static void write_shares(const struct region_log *s, size_t region, const struct
 static const char *why(const struct publish_shares *now, size_t region, bool begins)
 {
     if (!begins)
-        return "region_threshold is reached again";
-    return now->present[region] < now->expected[region] ? "below region_threshold, with what the region has lost lately"
-                                                        : "below region_threshold";
+        return "healthy capacity has returned to region_threshold";
+    return now->present[region] < now->expected[region]
+               ? "healthy capacity is below region_threshold, counting recently removed instances"
+               : "healthy capacity is below region_threshold";
 }
 
 static void on_spillover(void *self, const struct service *service, size_t region, const struct publish_shares *now)

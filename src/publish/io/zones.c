@@ -81,7 +81,7 @@ static size_t domain_with(const struct config *c, const struct dns_name *cluster
 static int refuse_cluster(const struct dns_name *cluster, const struct dns_name *owner, const char *file, struct err *e)
 {
     char domain[DNS_NAME_TEXT_MAX], name[DNS_NAME_TEXT_MAX];
-    return err_set(e, ERR_BADARG, "[forward %.100s]: there is a name of our own in it, %.100s%s%.100s",
+    return err_set(e, ERR_BADARG, "[forward %.100s]: the forwarded domain contains the local name %.100s%s%.100s",
                    dns_name_text(cluster->wire, domain), dns_name_text(owner->wire, name), file != NULL ? " in " : "",
                    file != NULL ? file : "");
 }

@@ -184,14 +184,14 @@ static const char *reason(int status)
 {
     switch (status) {
     case ARES_ENOTFOUND:
-        return "there is no such name";
+        return "host name not found";
     case ARES_SUCCESS:
     case ARES_ENODATA:
-        return "it has no address";
+        return "the host name has no address records";
     case ARES_ETIMEOUT:
     case ARES_ESERVFAIL:    /* also if there are no servers */
     case ARES_ECONNREFUSED: /* also when they all fail */
-        return "no name server could tell";
+        return "no usable response from any name server";
     }
     return ares_strerror(status);
 }

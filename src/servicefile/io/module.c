@@ -49,7 +49,8 @@ static void wrong(struct services *v, const char *text, const char *now)
 
 static void wrong_file(struct services *v, const char *name, const char *text)
 {
-    wrong(v, text, placed_says(v->placed, name) > 0 ? "what the file said before holds" : "nothing of the file holds");
+    wrong(v, text,
+          placed_says(v->placed, name) > 0 ? "the file's last valid contents remain in effect" : "the file is ignored");
 }
 
 static void log_file(const char *what, const char *name, size_t n)
@@ -176,7 +177,7 @@ static int read_folder(struct reading *r)
         return 0;
     }
     if (rc != ERR_NOMEM)
-        wrong(v, e.text, "what the files said before holds");
+        wrong(v, e.text, "the previously loaded service files remain in effect");
     return rc;
 }
 
@@ -185,7 +186,7 @@ static int on_place(void *arg, const struct service_file_item *item, const char 
     struct services *v = arg;
     const char *key = registry_origin(v->env->registry, item->service, item->desc->id, ORIGIN_ETCD);
     if (key != NULL) {
-        return err_set(e, ERR_BADARG, "instance \"%s\" of service \"%s\" is defined by %.128s, too", item->desc->id,
+        return err_set(e, ERR_BADARG, "instance \"%s\" of service \"%s\" is already defined by %.128s", item->desc->id,
                        item->service, key);
     }
     int rc = registry_place(v->env->registry, item->service, item->desc, file, v->env->time->now_ms, &v->effects, e);
@@ -209,7 +210,7 @@ static int on_take(void *arg, const char *service, const char *id)
 
 static void on_tell(void *arg, const char *text)
 {
-    wrong(arg, text, "the rest of the file holds");
+    wrong(arg, text, "the rest of the file is applied");
 }
 
 static int read_and_apply(struct services *v, bool is_forced)
@@ -250,8 +251,8 @@ static bool is_enabled(const struct config *c)
 static int reject_file(void *arg, const char *name, const char *text, size_t len, const struct err *why)
 {
     return err_set(arg, ERR_BADARG,
-                   "%s is a service file: it belongs to one machine, and all nodes share this registry. Register what "
-                   "it says once, for all of them, by `rollcall import FILE`, and take it out of the folder",
+                   "%s: service files are not supported in a cluster; register its instances with `rollcall import "
+                   "FILE`, then remove it from the directory",
                    name);
 }
 

@@ -55,7 +55,7 @@ static int read_all(int fd, struct buf *out, struct err *e)
     if (fstat(fd, &st) != 0)
         return err_set(e, ERR_IO, "%s", strerror(errno));
     if (!S_ISREG(st.st_mode))
-        return err_set(e, ERR_IO, "this is no regular file");
+        return err_set(e, ERR_IO, "not a regular file");
     for (;;) {
         uint8_t *room = buf_reserve(out, 65536);
         if (room == NULL && out->len + 65536 > out->limit)
@@ -110,7 +110,7 @@ int services_dir_read(const char *path, services_dir_each *each, void *arg, stru
         return rc;
     }
     if (n > SERVICES_FILES_MAX)
-        rc = err_set(e, ERR_LIMIT, "%.180s: %d files, which is more than %d", path, n, SERVICES_FILES_MAX);
+        rc = err_set(e, ERR_LIMIT, "%.180s: %d service files exceed the limit of %d", path, n, SERVICES_FILES_MAX);
     for (int i = 0; i < n; i++) {
         if (rc == 0)
             rc = give_file(dir, names[i]->d_name, each, arg);

@@ -431,7 +431,7 @@ static bool hangs(struct sqlite_store *s)
 {
     bool is_so = s->busy_ms != 0 && clock_mono_ms() - s->busy_ms >= HANG_MS;
     if (is_so && s->status.failing[0] == '\0') {
-        (void)snprintf(s->status.failing, sizeof(s->status.failing), "%s: the disk does not answer", s->path);
+        (void)snprintf(s->status.failing, sizeof(s->status.failing), "%s: disk I/O is stalled", s->path);
         log_event(LOG_LEVEL_ERROR, "store_failing", "reason", s->status.failing, "impact",
                   "registrations and other changes are delayed until the store responds; lease expiry and health "
                   "checks continue",

@@ -100,10 +100,11 @@ static int exec(struct sqlite_file *f, const char *sql)
 static int explain_path(const char *path, struct err *e)
 {
     bool is_folder = errno == ENOENT || errno == EACCES || errno == ENOTDIR;
-    return err_set(e, ERR_IO, "%s: %s%s", path, strerror(errno),
-                   is_folder ? "; the folder of [store] path must be there and belong to the server's user, with all "
-                               "that is in it: chown -R"
-                             : "");
+    return err_set(
+        e, ERR_IO, "%s: %s%s", path, strerror(errno),
+        is_folder
+            ? "; the directory of [store] path must exist, and the server's user must own it and its files (chown -R)"
+            : "");
 }
 
 /* Where the file really is: two links to it must not be two locks. It is made if there is none, so that one that leads
@@ -225,7 +226,8 @@ static int use_wal(struct sqlite_file *f, struct err *e)
         return 0;
     if (rc != SQLITE_ROW)
         return explain(f, e);
-    return err_set(e, ERR_IO, "%s: SQLite cannot keep its log (WAL) there; use a folder on a local disk", f->path);
+    return err_set(e, ERR_IO, "%s: SQLite cannot enable write-ahead logging (WAL); use a directory on a local disk",
+                   f->path);
 }
 
 static int prepare(struct sqlite_file *f, struct err *e)
@@ -465,7 +467,8 @@ static int finish(struct sqlite_file *f, int rc, struct err *e)
 static int begin(struct sqlite_file *f, struct err *e)
 {
     if (is_moved(f))
-        return err_set(e, ERR_IO, "%s was moved or removed; put it back: without it a restart begins empty", f->path);
+        return err_set(e, ERR_IO, "%s was moved or removed; restore it, or the registry will be empty after a restart",
+                       f->path);
     return run(f, S_BEGIN) == SQLITE_OK ? 0 : explain(f, e);
 }
 

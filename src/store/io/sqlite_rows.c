@@ -40,7 +40,7 @@ static int read_state(const char *name, uint8_t *out, struct err *e)
             return 0;
         }
     }
-    return err_set(e, ERR_FORMAT, "state \"%.32s\" is none", name != NULL ? name : "");
+    return err_set(e, ERR_FORMAT, "unknown state \"%.32s\"", name != NULL ? name : "");
 }
 
 static const char *text_at(sqlite3_stmt *row, int column)
@@ -85,9 +85,9 @@ static int refuse_row(struct loader *l, const char *table, const struct store_re
         return err_set(e, rc, "%s: out of memory", l->from->path);
     char why[ERR_TEXT_MAX];
     (void)snprintf(why, sizeof(why), "%s",
-                   e != NULL && e->text[0] != '\0' ? e->text : "there is such a one already, or the name is none");
-    return err_set(e, ERR_FORMAT, "%s: mend or delete the %s \"%.62s\" of \"%.62s\": %s", l->from->path, table, rec->id,
-                   rec->service, why);
+                   e != NULL && e->text[0] != '\0' ? e->text : "duplicate entry or invalid name");
+    return err_set(e, ERR_FORMAT, "%s: repair or delete the %s \"%.62s\" of \"%.62s\": %s", l->from->path, table,
+                   rec->id, rec->service, why);
 }
 
 static int load_rows(struct loader *l, const char *table, const char *sql,

@@ -33,10 +33,10 @@ static const char *const steps[] = {
 
 static int damaged(const char *path, const char *what, struct err *e)
 {
-    return err_set(e, ERR_FORMAT,
-                   "%s is damaged (%.60s); `sqlite3 %s .recover` may save what it holds; without the file the registry "
-                   "begins empty",
-                   path, what, path);
+    return err_set(
+        e, ERR_FORMAT,
+        "%s is damaged (%.60s); try `sqlite3 %s .recover`, or remove the file to start with an empty registry", path,
+        what, path);
 }
 
 /* A full disk is SQLITE_FULL only where SQLite writes pages; where it makes room for its shared memory it is this. */
@@ -44,8 +44,8 @@ static int explain_io(sqlite3 *db, const char *path, struct err *e)
 {
     int why = sqlite3_system_errno(db);
     if (why == ENOSPC || why == EDQUOT)
-        return err_set(e, ERR_IO, "%s: no space is left for it", path);
-    return err_set(e, ERR_IO, "%s: %s (SQLite's code %d)", path, why != 0 ? strerror(why) : sqlite3_errmsg(db),
+        return err_set(e, ERR_IO, "%s: no space left on the disk", path);
+    return err_set(e, ERR_IO, "%s: %s (SQLite error code %d)", path, why != 0 ? strerror(why) : sqlite3_errmsg(db),
                    sqlite3_extended_errcode(db));
 }
 
@@ -57,23 +57,23 @@ int sqlite_explain(sqlite3 *db, const char *path, struct err *e)
     case SQLITE_IOERR:
         return explain_io(db, path, e);
     case SQLITE_NOTADB:
-        return err_set(e, ERR_FORMAT, "%s is no SQLite database; move it away, or give another [store] path", path);
+        return err_set(e, ERR_FORMAT, "%s is not an SQLite database; move it, or change [store] path", path);
     case SQLITE_CORRUPT:
         return damaged(path, what, e);
     case SQLITE_BUSY:
     case SQLITE_LOCKED:
-        return err_set(e, ERR_UNAVAILABLE, "%s: another program writes to it or has it locked (%s)", path, what);
+        return err_set(e, ERR_UNAVAILABLE, "%s: the database is locked by another program (%s)", path, what);
     case SQLITE_FULL:
-        return err_set(e, ERR_IO, "%s: no space is left for it", path);
+        return err_set(e, ERR_IO, "%s: no space left on the disk", path);
     case SQLITE_READONLY:
-        return err_set(e, ERR_IO, "%s: it, or its folder, may not be written (%s)", path, what);
+        return err_set(e, ERR_IO, "%s: the database or its directory is not writable (%s)", path, what);
     case SQLITE_CANTOPEN:
-        return err_set(e, ERR_IO, "%s cannot be opened; it should be a file that the server's user may read and write",
+        return err_set(e, ERR_IO, "%s cannot be opened; it must be a file that the server's user can read and write",
                        path);
     case SQLITE_NOMEM:
         return err_set(e, ERR_NOMEM, "%s: out of memory", path);
     default:
-        return err_set(e, ERR_IO, "%s: %s (SQLite's code %d)", path, what, full);
+        return err_set(e, ERR_IO, "%s: %s (SQLite error code %d)", path, what, full);
     }
 }
 
@@ -128,11 +128,11 @@ int sqlite_schema_apply(sqlite3 *db, const char *path, struct err *e)
         return sqlite_explain(db, path, e);
     bool is_empty = application == 0 && version == 0 && tables == 0;
     if (!is_empty && (application != APPLICATION_ID || version < 0))
-        return err_set(e, ERR_FORMAT, "%s is an SQLite database of another program; give another [store] path", path);
+        return err_set(e, ERR_FORMAT, "%s is an SQLite database of another program; change [store] path", path);
     if (version > VERSION)
         return err_set(e, ERR_FORMAT,
-                       "%s was written by a newer rollcalld (schema %d, this one knows %d); start that one, or give "
-                       "another [store] path",
+                       "%s was written by a newer rollcalld (schema %d, this version supports %d); upgrade rollcalld, "
+                       "or change [store] path",
                        path, version, VERSION);
     int rc = check_pages(db, path, e);
     if (rc != 0)

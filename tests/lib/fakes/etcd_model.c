@@ -69,7 +69,7 @@ static void give_up(struct call *c, const char *why)
 
 static void on_deadline(struct vtimer *t)
 {
-    give_up(CONTAINER_OF(t, struct call, deadline), "no answer in time");
+    give_up(CONTAINER_OF(t, struct call, deadline), "request timed out");
 }
 
 /* Some connections tell that they broke, others are silent. */

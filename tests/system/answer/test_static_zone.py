@@ -107,6 +107,6 @@ def test_a_bad_zone_file_is_named_with_its_line(server):
 def test_a_loop_over_two_files_is_refused(server):
     files = {"one": "a A 10.0.0.1\nround CNAME round.corp.example.\n", "two": "round CNAME round.service.local.\n"}
     with pytest.raises(rollcall_server.ServerError,
-                       match="one:2: the CNAME of 'round.service.local.' leads back to itself"):
+                       match="one:2: the CNAME of 'round.service.local.' forms a loop"):
         server(files=files, options={"dns.domain": "service.local, corp.example",
                                      "dns.zone_file": "{folder}/one, {folder}/two"})

@@ -57,7 +57,7 @@ def test_hold_keeps_the_id_away(server):
     s.cli("register", "web", "10.0.0.1", "80")
     s.cli("deregister", "--hold", "1h", "web", "10-0-0-1-80")
     done = s.cli("register", "web", "10.0.0.1", "80", check=False)
-    assert done.returncode == REFUSED and "held" in done.stderr
+    assert done.returncode == REFUSED and "blocked from re-registering" in done.stderr
 
 
 def test_drain_takes_out_of_dns_and_off_brings_back(server):

@@ -217,7 +217,7 @@ def test_resolv_conf_knows_no_ports(host, root, server):
     assert status == 1
     wrong = next(f for f in found if f["state"] == "error")
     assert wrong["lines"] == "[dns]\nlisten = 127.0.0.9:5300, 127.0.0.9:53\n"
-    assert f"(default: {wrong['file']}, if it is there)" in " ".join(host.output(other.program, "--help").split())
+    assert f"(default: {wrong['file']}, if it exists)" in " ".join(host.output(other.program, "--help").split())
 
 
 def test_a_server_for_trying_reads_a_file_if_it_is_told_to(host, root, server):

@@ -73,7 +73,7 @@ def test_services_and_tags_choose(server):
     assert "upstream USER-service {" in written(s, "--format", "nginx", "USER-service")  # as the configuration has it
     assert [i["id"] for i in json.loads(written(s, "--tag", "V-2"))["services"]] == ["10-0-0-5-8080"]
     done = s.cli("export", "we b", check=False)
-    assert done.returncode == USAGE and "a name is 1 to 62" in done.stderr
+    assert done.returncode == USAGE and "expected 1 to 62" in done.stderr
 
 
 def test_a_draining_instance_drains_after_an_import_too(server):
@@ -292,11 +292,11 @@ def test_a_refusal_has_its_line_and_the_others_are_registered(server):
     assert done.returncode == REFUSED and done.stdout == "registered 1 instance\n"
     first, second = done.stderr.splitlines()
     assert first.startswith(f'rollcall: {s.path("x.json")}:3: web 10-0-0-2-80: BADARG TTL "2h" must be ')
-    assert second.startswith(f'rollcall: {s.path("x.json")}:4: web 10-0-0-3-80: LIMIT 2 tags are too many')
+    assert second.startswith(f'rollcall: {s.path("x.json")}:4: web 10-0-0-3-80: LIMIT 2 tags exceed the limit')
 
 
 @pytest.mark.parametrize("text, why", [
-    ("", ":1: this is not JSON"),
+    ("", ":1: invalid JSON"),
     ("[]", ":1: "),
     ('{"services": [\n{"name": "web", "address": "10.0.0.1", "port": 80},\n{"name": "web", "address": "10.0.0.2"}]}',
      ':3: services[1]: "port" is missing'),
@@ -319,7 +319,7 @@ def test_import_says_what_it_cannot_read(idle):
     assert s.cli("import", "-s", "127.0.0.1:1", "-", stdin='{"services": {"web": ["10.0.0.1:80"]}}',
                  check=False).returncode == UNREACHABLE
     done = s.cli("import", "-", stdin='{"services": {"web": [{"port": 80}]}}', check=False)
-    assert done.returncode == REFUSED and '"address" is missing; --address' in done.stderr
+    assert done.returncode == REFUSED and '"address" is missing; add it, or set a default with --address' in done.stderr
     assert s.cli("import", "-n", "-", "--address", "10.0.0.1",
                  stdin='{"services": {"web": [{"port": 80}]}}').returncode == 0
 

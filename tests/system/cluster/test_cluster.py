@@ -237,7 +237,7 @@ def test_status_warns_of_a_full_etcd(cluster):
     shown = c[0].cli("status").stdout
     assert "warning: etcd compaction is disabled" in shown
     assert re.search(r"^warning: etcd 127\.0\.0\.1:\d+ has used \d+ % of its quota", shown, re.M)
-    wait_until(lambda: "space of etcd" in str(c[0].call("EVENTS")), what="whoever wants to hear of troubles is told")
+    wait_until(lambda: "etcd storage" in str(c[0].call("EVENTS")), what="whoever wants to hear of troubles is told")
 
 
 def test_changes_have_the_same_revisions_everywhere(cluster):
@@ -332,7 +332,8 @@ def test_service_files_belong_to_one_machine():
         s.write("services/db.json", '{"services": {"db": ["10.0.0.20:5432"]}}')
         done = subprocess.run([*s.command, "-t"], capture_output=True, text=True, check=False)
         assert done.returncode == 1
-        assert "db.json is a service file" in done.stderr and "rollcall import" in done.stderr
+        assert "db.json: service files are not supported in a cluster" in done.stderr
+        assert "rollcall import" in done.stderr
         os.unlink(s.path("services/db.json"))
         assert subprocess.run([*s.command, "-t"], capture_output=True, check=False).returncode == 0
     finally:

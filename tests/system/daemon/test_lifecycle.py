@@ -29,12 +29,12 @@ def test_version_and_help():
 
 
 @pytest.mark.parametrize("args, text", [
-    (["--frobnicate"], "--frobnicate: no such option"),
+    (["--frobnicate"], "--frobnicate: unknown option"),
     (["-c"], "-c: needs a value"),
-    (["surplus"], 'unexpected "surplus"'),
-    (["-o", "dns.ttl"], 'must be SECTION.KEY=VALUE'),
-    (["-o", "ttl=3"], 'must be SECTION.KEY=VALUE'),
-    (["--ready-fd", "x"], "--ready-fd \"x\": must be the number"),
+    (["surplus"], 'unexpected argument "surplus"'),
+    (["-o", "dns.ttl"], 'expected SECTION.KEY=VALUE'),
+    (["-o", "ttl=3"], 'expected SECTION.KEY=VALUE'),
+    (["--ready-fd", "x"], "invalid --ready-fd \"x\": expected the number"),
 ])
 def test_wrong_usage_is_2(args, text):
     done = rollcalld(*args)
@@ -51,7 +51,7 @@ def test_t_accepts_a_good_configuration(tmp_path):
     conf.write_text(f"[dns]\nzone_file = {zone}\nttl = 10s\n")
     done = rollcalld("-c", conf, "-t")
     assert (done.returncode, done.stderr) == (0, "")
-    assert done.stdout == f"rollcalld: {conf} is good\n"
+    assert done.stdout == f"rollcalld: {conf} is valid\n"
 
 
 def test_t_names_the_line_at_fault(tmp_path):
@@ -75,7 +75,7 @@ def test_t_checks_the_password_file(tmp_path):
     password.write_text("secret\n")
     password.chmod(0o644)
     done = rollcalld("--dev", "-o", f"registry.password_file={password}", "-t")
-    assert done.returncode == 1 and "is open to others" in done.stderr
+    assert done.returncode == 1 and "is accessible to other users; run" in done.stderr
     password.chmod(0o600)
     assert rollcalld("--dev", "-o", f"registry.password_file={password}", "-t").returncode == 0
     password.write_text("\nsecret\n")
@@ -92,7 +92,7 @@ def test_t_looks_up_the_users_of_scripts():
 
 def test_t_looks_up_the_user_of_the_server():
     done = rollcalld("--dev", "-o", "server.user=no-such-user", "-t")
-    assert done.returncode == 1 and 'there is no user "no-such-user"' in done.stderr
+    assert done.returncode == 1 and 'unknown user "no-such-user"' in done.stderr
 
 
 def test_a_missing_file_is_said():

@@ -138,7 +138,7 @@ def test_a_worker_that_stands_still(server):
             stop_between_polls(thread, client, askers)
             before = resident_kb(s.pid)
             writer.start()
-            wait_until(lambda: dns_info(client)["publish_stalled_ms"] > 0, 240, "the answers are behind")
+            wait_until(lambda: dns_info(client)["publish_stalled_ms"] > 0, 240, "cannot publish DNS changes")
             s.wait_log("event=publish_stalled")
             replies = standing(lambda: writer.replies)
             late.send("REGISTER", "late", "10.9.9.9", 80)
@@ -153,7 +153,7 @@ def test_a_worker_that_stands_still(server):
             answers = askers.ask("late", 2, 1)
             assert 0 in answers and None in answers and 1 not in answers  # the other worker answers, from before
             s.signal(signal.SIGHUP)
-            assert "stands still" in s.wait_log("event=reload_failed")[0]
+            assert "thread is stalled" in s.wait_log("event=reload_failed")[0]
         assert isinstance(late.read(), list)
         assert askers.ask("late", 3, PATIENCE_S) == [1] * SOCKETS
         wait_until(lambda: writer.replies > replies + 100, what="changes go on")

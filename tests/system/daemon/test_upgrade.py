@@ -66,7 +66,7 @@ def test_all_is_as_it_was(server, store):
     after = s.call("LIST", "web")
     assert [pairs(i)["id"] for i in after] == [pairs(i)["id"] for i in before]
     assert state(s, "web", "a") == "passing" and state(s, "web", "b") == state_of(before, "b")
-    with pytest.raises(redis.ResponseError, match="is held for"):
+    with pytest.raises(redis.ResponseError, match="is blocked from re-registering for"):
         s.call("REGISTER", "web", "10.0.0.3", 80, "ID", "gone")
     assert s.redis().info("store")["registry_id"] == registry
     assert [pairs(e)["event"] for e in events] == ["critical", "service_down"] and s.call("EVENTS") == events

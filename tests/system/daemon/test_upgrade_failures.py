@@ -82,7 +82,7 @@ def test_what_it_did_to_the_file_is_undone(server):
     s.wait_log("event=upgrade_failed")
     s.restart()
     assert ids(s, "web") == {"a", "b"}
-    with pytest.raises(redis.ResponseError, match="is held for"):
+    with pytest.raises(redis.ResponseError, match="is blocked from re-registering for"):
         s.call("REGISTER", "web", "10.0.0.1", 80, "ID", "held")
 
 
@@ -122,7 +122,7 @@ def test_a_node_takes_its_name_back(cluster):
 @pytest.mark.parametrize("args, text", [
     (["-o", "dns.ttl=never"], "never"),
     (["-o", "store.type=sqlite", "-o", "store.path={folder}/other.db"],
-     "[store] is not that of the running server (memory"),
+     "[store] differs from that of the running server (memory"),
     (["-o", "http.listen=192.0.2.1:80"], "192.0.2.1:80"),
     (["-o", "http.tls_listen=127.0.0.1:0", "-o", "http.tls_cert=/none", "-o", "http.tls_key=/none"], "/none"),
 ])
@@ -153,7 +153,8 @@ def test_another_format(server):
                                 text=True)
         with listener.accept()[0] as old:
             old.send(b"rollcalld 99 7.0.0")
-            assert "is rollcalld 7.0.0, which cannot hand over to" in done.communicate(timeout=PATIENCE_S)[1]
+            stderr = done.communicate(timeout=PATIENCE_S)[1]
+            assert "is rollcalld 7.0.0, which does not support a graceful upgrade to" in stderr
     assert done.returncode == 1
 
 
@@ -171,7 +172,7 @@ def test_strangers_fill_the_queue(server):
                               timeout=PATIENCE_S)
     for one in waiting:
         one.close()
-    assert done.returncode == 1 and "it does not answer" in done.stderr
+    assert done.returncode == 1 and "connection timed out" in done.stderr
 
 
 def test_who_ends_the_server_ends_both(server):

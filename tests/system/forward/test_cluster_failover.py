@@ -52,11 +52,11 @@ def test_a_service_is_found_where_it_is(clusters):
     # nobody here: in order, under the name that was asked for
     answer = dc1.query("wEb.service.local", use_edns=0)
     assert [str(r) for r in answer.answer] == ["wEb.service.local. 5 IN A 10.2.0.1"]
-    assert reason(answer) == "nobody here: answered by dc2.service.local" and "ra" not in flags(answer)
+    assert reason(answer) == "no local instance: failover to dc2.service.local" and "ra" not in flags(answer)
     # a name that has addresses there is never denied, whatever is asked for
     answer = dc1.query("web.service.local", "AAAA", use_edns=0)
     assert answer.rcode() == dns.rcode.NOERROR and not answer.answer
-    assert reason(answer) == "nobody here: answered by dc2.service.local"
+    assert reason(answer) == "no local instance: failover to dc2.service.local"
     assert dc1.query("web.service.local", "HTTPS").rcode() == dns.rcode.NOERROR
     assert dc1.ask("v1.web.service.local") == []  # a tag of a service that is not known here
     assert dc1.dns.dig("+short", "SRV", "_web._tcp.service.local") == "0 1 80 a2.web.dc2.service.local.\n"
@@ -77,20 +77,20 @@ def test_a_query_over_http_says_who_is_asked(clusters):
     dc1 = clusters.servers[0]
     dc1.call("REGISTER", "web", "10.1.0.1", 80, "ID", "a1")
     dc1.call("DRAIN", "web", "a1")
-    for name, status, reason in (("web", "NOERROR", "a1 is left out: it is draining."),
-                                 ("nobody", "NXDOMAIN", "No instance is registered")):
+    for name, status, reason in (("web", "NOERROR", "a1 is excluded because its state is draining."),
+                                 ("nobody", "NXDOMAIN", "No registered instance or static record")):
         reply = json.loads(ask(dc1, "GET", f"/v1/query?name={name}.{DOMAIN}")[2])
         assert (reply["status"], reply["answers"]) == (status, 0) and reason in " ".join(reply["explanation"])
-        assert reply["explanation"][-1] == "Other clusters are asked, and clients get what these have."
+        assert reply["explanation"][-1] == "DNS queries for this name fail over to other clusters."
     assert ask(dc1, "GET", f"/v1/query?name=web.dc2.{DOMAIN}")[::2] == (
-        404, "this name is in the domain of another cluster, which answers it over DNS only")
+        404, "this name belongs to another cluster and can only be queried over DNS")
 
 
 def test_clusters_that_name_each_other_ask_once(clusters):
     dc1, dc2, dc3 = clusters.servers
     answer = dc1.query("web.service.local", use_edns=0)
     assert answer.rcode() == dns.rcode.NXDOMAIN and not answer.answer
-    assert reason(answer) == "nobody there either: dc2.service.local dc3.service.local"
+    assert reason(answer) == "failover found no instance in: dc2.service.local dc3.service.local"
     for other in (dc2, dc3):
         info = other.call("INFO", "forward")
         assert int(info["failovers"]) == 0 and int(info["sent"]) == 0
@@ -105,7 +105,8 @@ def test_clusters_that_are_gone_are_not_waited_for(clusters):
     answer = dc1.query("web.service.local", use_edns=0)
     assert answer.rcode() == dns.rcode.NOERROR and not answer.answer and answer.authority
     assert extended_error(answer)[1] == "1 registered, 0 served"
-    assert reason(answer) == "nobody there either: dc2.service.local (no answer) dc3.service.local (no answer)"
+    assert reason(answer) == (
+        "failover found no instance in: dc2.service.local (no response) dc3.service.local (no response)")
     clusters.start(1).call("REGISTER", "web", "10.2.0.1", 80)
     wait_until(lambda: dc1.ask("web.service.local") == ["10.2.0.1"])
 

@@ -24,7 +24,7 @@ def test_states_of_services(server):
         probed(s, t.port, "grpc:// interval=1h", ("passing", "SERVING"), "whole")
         probed(s, t.port, "grpc:///shop.Cart interval=1h", ("passing", "SERVING"), "cart")
         probed(s, t.port, "grpc:///shop.Pay interval=1h", ("critical", "NOT_SERVING"), "pay")
-        probed(s, t.port, "grpc:///shop.Gone interval=1h", ("critical", 'the server knows no service "shop.Gone"'),
+        probed(s, t.port, "grpc:///shop.Gone interval=1h", ("critical", 'unknown gRPC service "shop.Gone"'),
                "gone")
 
 
@@ -43,7 +43,7 @@ def test_it_goes_and_comes_back(server):
 def test_servers_that_know_no_health(server):
     s = server()
     with HealthTarget(has_health=False) as t:
-        probed(s, t.port, "grpc:// interval=1h", ("critical", "the server has no grpc.health.v1"))
+        probed(s, t.port, "grpc:// interval=1h", ("critical", "the server does not implement grpc.health.v1"))
 
 
 def self_signed_certificate(tmp_path):
@@ -71,7 +71,7 @@ def test_tls(server, tmp_path):
         s = server(options={"health.ca_file": files[0]})
         probed(s, t.port, "grpcs:// interval=1h", ("passing", "SERVING"))
         s = server()
-        probed(s, t.port, "grpcs:// interval=1h", ("critical", "its certificate: self-signed certificate"))
+        probed(s, t.port, "grpcs:// interval=1h", ("critical", "invalid peer certificate: self-signed certificate"))
         probed(s, t.port, "grpcs:// interval=1h insecure=yes", ("passing", "SERVING"), "b")
 
 

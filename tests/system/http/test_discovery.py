@@ -158,15 +158,17 @@ def test_a_query_over_http_is_answered_as_in_dns(server):
         reply = json.loads(ask(s, "GET", f"/v1/query?name={name}&type={kind}")[2])
         return reply["status"], reply["answers"], reply["explanation"], reply["extended_error"]
     assert query("my-web.service.local", "A") == (
-        "NOERROR", 0, ["1 instance of my_web, 0 of them in the answers.", "a is left out: it is starting.",
-                       "So there is no record of this type."], "14 (1 starting)")
+        "NOERROR", 0, ["1 instance of my_web, 0 of them included in responses.",
+                       "a is excluded because its state is starting.",
+                       "The name has no record of this type."], "14 (1 starting)")
     s.call("REPORT", "my_web", "a", "PASSING")
     assert query("MY_web.service.local.", "a")[:3] == ("NOERROR", 1,
-                                                       ["1 instance of my_web, 1 of them in the answers."])
-    assert query("v1.my-web.service.local", "SRV")[2] == ["1 instance of my_web with v1, 1 of them in the answers."]
+                                                       ["1 instance of my_web, 1 of them included in responses."])
+    assert query("v1.my-web.service.local", "SRV")[2] == [
+        "1 instance of my_web with v1, 1 of them included in responses."]
     assert query("a.my-web.service.local", "TXT")[2][0].startswith("This is the instance a of my_web")
-    assert query("example.org", "A")[::2] == ("REFUSED", ["The name is in none of the domains of this server."])
-    assert query("ns.service.local", "A")[2] == ["The name is a static one."]
+    assert query("example.org", "A")[::2] == ("REFUSED", ["The name is outside this server's domains."])
+    assert query("ns.service.local", "A")[2] == ["The name is defined by static zone data."]
     assert ask(s, "GET", "/v1/query?name=a&type=B")[0] == 400 and ask(s, "GET", "/v1/query?name=a..b")[0] == 400
 
 

@@ -89,7 +89,7 @@ def test_a_node_with_a_stale_view_is_not_ready(cluster):
     found = metrics(c[0])
     assert found["rollcall_cluster_nodes"] == 2 and found["rollcall_cluster_staleness_seconds"] < 3
     c.etcd.members[0].pause()
-    wait_until(lambda: ask(c[0], "GET", "/readyz")[::2] == (503, "stale: etcd does not answer, or not in time\n"))
+    wait_until(lambda: ask(c[0], "GET", "/readyz")[::2] == (503, "stale: etcd is unreachable or slow\n"))
     assert ask(c[0], "GET", "/healthz")[0] == 200 and metrics(c[0])["rollcall_ready"] == 0
     c.etcd.members[0].resume()
     wait_until(lambda: ask(c[0], "GET", "/readyz")[0] == 200)

@@ -56,7 +56,7 @@ def test_a_reload_takes_a_token_away_from_who_waits(server, tmp_path):
         assert waiting.result(timeout=PATIENCE_S)[0] == 403
     path.write_text("broken\n")
     s.signal(1)
-    wait_until(lambda: "tokens:1: NAME TOKEN" in s.log())
+    wait_until(lambda: "tokens:1: expected NAME TOKEN" in s.log())
     assert ask(s, "GET", "/v1/health/service/db", token="deploy-99999")[0] == 200
 
 

@@ -114,8 +114,8 @@ def test_the_query_box_tells_what_dig_would_and_why(page):
         page.call("REPORT", "web", f"web-{i}", status, "no answer" if i else "")
     b.type("#name", "web.service.local\n")
     b.wait(lambda: b.texts(".rcode b") == ["NOERROR"])
-    assert b.texts("#answer li") == ["2 instances of web, 1 of them in the answers.",
-                                     "web-1 is left out: it is critical, and its check said: no answer."]
+    assert b.texts("#answer li") == ["2 instances of web, 1 of them included in responses.",
+                                     "web-1 is excluded because its state is critical; check output: no answer."]
     shown = b.run("return document.querySelector('#answer pre').textContent").split("\n")
     dug = subprocess.run(["dig", "+noall", "+answer", "@127.0.0.1", "-p", str(page.dns.port), "web.service.local",
                           "SRV"],

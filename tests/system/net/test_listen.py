@@ -94,7 +94,7 @@ def test_a_processor_that_is_not_there(server):
     for args in (["-t"], []):
         result = run_rollcalld("--dev", "--dns", "127.0.0.1:0", "-o", f"server.cpu_affinity={missing}", *args)
         assert result.returncode != 0
-        assert f"there is no processor {missing}" in result.stderr + result.stdout
+        assert f"CPU {missing}" in result.stderr + result.stdout
 
 
 def test_thirty_addresses(server):
@@ -190,7 +190,7 @@ def test_a_folder_that_was_there_stays(server, tmp_path):
 
 def test_only_one_folder_is_made(tmp_path):
     done = run_rollcalld("--dev", "--dns", "127.0.0.1:0", "--registry", f"unix:{tmp_path}/a/b/c.sock")
-    assert done.returncode == 1 and "its folder does not exist, and could not be made" in done.stderr
+    assert done.returncode == 1 and "its directory does not exist and could not be created" in done.stderr
     assert os.listdir(tmp_path) == []
 
 
@@ -249,4 +249,4 @@ def test_without_privileges_the_hint_says_what_is_missing(server):
 def test_an_unknown_user(server):
     done = run_rollcalld("--dev", "--dns", "127.0.0.1:0", "--registry", "127.0.0.1:0", "-o", "server.user=no-such-user")
     assert done.returncode == 1
-    assert 'there is no user \\"no-such-user\\"' in done.stderr or 'there is no user "no-such-user"' in done.stderr
+    assert 'unknown user \\"no-such-user\\"' in done.stderr or 'unknown user "no-such-user"' in done.stderr

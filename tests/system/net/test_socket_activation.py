@@ -65,4 +65,4 @@ os.dup2(os.dup(s.fileno()), 3)
 os.environ.update(LISTEN_PID=str(os.getpid()), LISTEN_FDS="1")
 os.execv({os.environ["ROLLCALLD"]!r}, ["rollcalld", "--dev", "-o", "dns.listen=[::]:{port}"])"""
     done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, timeout=PATIENCE_S)
-    assert done.returncode == 1 and "set BindIPv6Only=ipv6-only in its unit" in done.stderr
+    assert done.returncode == 1 and "set BindIPv6Only=ipv6-only in its socket unit" in done.stderr

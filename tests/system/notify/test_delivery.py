@@ -186,7 +186,7 @@ def assert_fails(server, name, said, why):
 
 
 def test_mail_reaches_those_it_can(world):
-    assert_arrives(world.server, "plain", "ops@example.com; but not to nobody@example.com (550 5.1.1 no such user)")
+    assert_arrives(world.server, "plain", "ops@example.com; rejected: nobody@example.com (550 5.1.1 no such user)")
     sender, recipients, text = world.plain.mails.pop()
     assert (sender, recipients) == ("rollcall@example.com", ["ops@example.com"])
     assert "Subject: [rollcall] test message for plain\r\n" in text
@@ -194,7 +194,7 @@ def test_mail_reaches_those_it_can(world):
 
 def test_mail_that_is_refused(world):
     assert_fails(world.server, "nobody", "> RCPT TO:<nobody@example.com>\n< 550 5.1.1 no such user\n",
-                 "takes nothing for nobody@example.com (550 5.1.1 no such user)")
+                 "rejected all recipients: nobody@example.com (550 5.1.1 no such user)")
     listed = world.server.cli("notify").stdout.splitlines()
     assert next(line.split() for line in listed if line.startswith("nobody ")) == ["nobody", "0", "0", "0", "-"]
     world.plain.is_full = True
@@ -203,7 +203,7 @@ def test_mail_that_is_refused(world):
 
 
 def test_mail_to_others_is_encrypted_or_not_sent(world):
-    assert_fails(world.server, "unsafe", "STARTTLS", "offers no STARTTLS")
+    assert_fails(world.server, "unsafe", "STARTTLS", "the server does not offer STARTTLS; use")
     assert world.plain.mails == []
     assert_arrives(world.server, "trusting", "ops@example.com")
     world.plain.mails.clear()
@@ -212,17 +212,17 @@ def test_mail_to_others_is_encrypted_or_not_sent(world):
 def test_mail_with_a_certificate_and_a_login(world):
     assert_arrives(world.server, "safe", "ops@example.com")
     assert world.safe.mails.pop()[0] == "registry@example.org"
-    assert_fails(world.server, "stranger", "STARTTLS", "ca_file names who has signed its certificate")
+    assert_fails(world.server, "stranger", "STARTTLS", "set ca_file to the CA that signed")
     assert_fails(world.server, "intruder", "> AUTH (hidden)\n",
-                 "user and password, or password_file, are not what it knows")
-    assert_fails(world.server, "anonymous", "< 530 ", "it wants a login")
+                 "the login was rejected; check user and password, or password_file")
+    assert_fails(world.server, "anonymous", "< 530 ", "the server requires a login")
     assert world.safe.mails == []
 
 
 def test_nobody_waits_for_the_answer_to_quit(world):
     assert_arrives(world.server, "silent", "ops@example.com")
     assert_fails(world.server, "silent-no", "< 550-nobody\n< 550 here\n",
-                 "takes nothing for nobody@example.com (550-nobody)\n")
+                 "rejected all recipients: nobody@example.com (550-nobody)\n")
     wait_until(lambda: world.silent.quits == 2, what="it has heard QUIT")
 
 
@@ -235,11 +235,11 @@ def test_a_mail_server_that_says_nothing_keeps_nobody(server, mute_at):
     waiting = subprocess.Popen([s.client, "--server", f"unix:{s.unix_path}", "notify", "test", "silent"],
                                stdout=subprocess.DEVNULL, stderr=subprocess.PIPE, text=True)
     assert silent.is_mute.wait(PATIENCE_S)
-    assert_fails(s, "silent", "", "a sample for silent is on its way already")
+    assert_fails(s, "silent", "", "a test notification for silent is already in progress")
     assert waiting.poll() is None
     s.write("rollcalld.conf", section + "from = registry@example.org\n")
     s.signal(signal.SIGHUP)
-    assert "given up" in waiting.communicate(timeout=PATIENCE_S)[1]
+    assert "delivery canceled" in waiting.communicate(timeout=PATIENCE_S)[1]
     s.call("PING")
     silent.close()
 
@@ -258,8 +258,8 @@ def test_a_webhook_is_signed(world):
 
 def test_a_webhook_that_fails(world):
     world.hook.statuses = [500, 403, 302]
-    for status, why in ((500, "HTTP 500: you sent Basic ****"), (403, "another user, password or secret"),
-                        (302, "url should name where this leads to")):
+    for status, why in ((500, "HTTP 500: you sent Basic ****"), (403, "check the webhook's user, password or secret"),
+                        (302, "redirects are not followed; set url to the redirect target")):
         status_, out, err = try_one(world.server, "hook")
         assert status_ == 1 and f"< HTTP/1.0 {status} " in out and why in err
         assert PLACE[1:20] not in out + err
@@ -328,7 +328,7 @@ command = {folder}/sendmail --account ops
 
 def test_programs(server):
     s = server(config=PROGRAMS, files={
-        "tell": '#!/bin/sh\necho "$1 $2 $ROLLCALL_NOTIFIER ${ROLLCALL_TEXT%%:*}" > "${0%/*}/told"\n'
+        "tell": '#!/bin/sh\necho "$1 $2 $ROLLCALL_NOTIFIER ${ROLLCALL_TEXT%%.*}" > "${0%/*}/told"\n'
                 'cat >> "${0%/*}/told"\n',
         "sendmail": '#!/bin/sh\necho "$*" > "${0%/*}/letter"\ncat >> "${0%/*}/letter"\n'})
     os.chmod(s.path("tell"), 0o755)
@@ -336,7 +336,7 @@ def test_programs(server):
     assert_arrives(s, "tell", s.path("tell"))
     with open(s.path("told"), encoding="utf-8") as f:
         head, _empty, text, body = f.read().split("\n")
-    assert (head, text) == ("one two tell test message for tell", "Nothing has happened")
+    assert (head, text) == ("one two tell test message for tell", "This is a test notification")
     assert json.loads(body)["summary"] == "test message for tell"
     assert_fails(s, "fail", "", "cannot deliver the test notification: exit 1")
     assert_arrives(s, "letter", s.path("sendmail"))

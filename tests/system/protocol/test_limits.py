@@ -140,7 +140,7 @@ def test_a_million_pipelined_errors(server):
             received += data.count(b"\r\n")
             size += len(data)
         sender.join()
-        assert line == b'-BADARG unknown verb "X"; HELP lists the verbs'
+        assert line == b'-BADARG unknown command "X"; HELP lists the commands'
         assert size == n * (len(line) + 2)
         c.send("PING")
         assert c.read() == "PONG"
@@ -228,7 +228,7 @@ def test_the_end_of_a_session_with_ten_thousand_instances(server):
 def test_a_reply_larger_than_the_output(server):
     s = server(options={"registry.output_max": "64k", "registry.line_max": "1m"})
     with connect(s) as c:
-        assert c.call("PING", "x" * 300000).startswith("LIMIT the reply does not fit")
+        assert c.call("PING", "x" * 300000).startswith("LIMIT the reply exceeds")
         assert c.call("PING") == "PONG"
 
 
@@ -265,7 +265,7 @@ def test_replies_keep_the_order_over_twenty_thousand_requests(server):
             assert c.read()[0] == f"i{i}"
             assert c.read() == f"p{i}"
             assert c.read() == LEASE_S
-            assert c.read().startswith("BADARG unknown verb")
+            assert c.read().startswith("BADARG unknown command")
         sender.join()
 
 

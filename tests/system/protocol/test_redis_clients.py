@@ -110,7 +110,7 @@ def test_redis_cli_knows_our_verbs(server):
     s = server()
     terminal = Terminal(["redis-cli", "-h", s.registry_host, "-p", str(s.registry_port)])
     try:
-        terminal.type("help DRAIN", "takes an instance out of the answers")
+        terminal.type("help DRAIN", "removes an instance from DNS responses")
         terminal.type("PING", "PONG")
         terminal.type("REGISTER web 10.0.0.5 80 ID a", f"(integer) {LEASE_S}")
     finally:

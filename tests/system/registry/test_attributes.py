@@ -29,7 +29,7 @@ def said(s):
 
 def test_nothing_is_forgotten(server):
     s, other = server(options={"store.type": "sqlite", "store.path": "{folder}/registry.db"}), server()
-    with pytest.raises(redis.ResponseError, match="should be " + ", ".join(SAYS) + " or SESSION"):
+    with pytest.raises(redis.ResponseError, match="; expected " + ", ".join(SAYS) + " or SESSION"):
         s.call("REGISTER", "web", "10.0.0.5", 80, "NONSENSE")
     usage = str(s.call("HELP", "REGISTER"))
     assert all((f"[{name} " if values else f"[{name}]") in usage for name, values in SAYS.items())

@@ -39,7 +39,7 @@ def test_without_a_guard_all_vanish(server):
 def test_leases_that_end_at_once_are_served_with_a_guard(server):
     s = server(config=GUARD.format("1h"))
     register_all(s)
-    wait_until(lambda: guard_text(s) == "guard: 10 registered, 0 passing, 10 served", what="the guard is on")
+    wait_until(lambda: guard_text(s) == "protection mode: 10 registered, 0 passing, 10 served", what="the guard is on")
     assert sorted(s.ask(WEB)) == ALL
     assert 1 <= s.query(WEB).answer[0].ttl <= 5
     assert state(s, "web", "i0") == "lost" and 1 <= instance(s, "web", "i0")["state_remaining"] <= 3600
@@ -91,7 +91,7 @@ def test_a_reload_switches_it_off(server):
     s.write("rollcalld.conf", GUARD.format("1h").replace("= 50", "= 0"))
     s.signal(signal.SIGHUP)
     wait_until(lambda: s.ask(WEB) == [], what="it is off")
-    s.wait_log('reason="switched off"')
+    s.wait_log('reason="protect_threshold was set to 0"')
 
 
 def test_a_flapping_instance_is_held(server):
@@ -104,7 +104,7 @@ def test_a_flapping_instance_is_held(server):
     assert state(s, "web", "a") == "held" and 1 <= instance(s, "web", "a")["state_remaining"] <= 8
     assert re.search(r"^a .* held [1-8]s", s.cli("ls", "web").stdout, re.M)
     assert info(s, "flap_suppressions_total") == 1 and info(s, "state_held") == 1
-    s.wait_log('new=held reason="flaps, hold 1 in a row')
+    s.wait_log('new=held reason="flapping, consecutive suppression 1')
     stays(lambda: s.ask(WEB) == [], 1.0, "it is not served while it is held")
     wait_until(lambda: s.ask(WEB) == ["10.0.0.1"], what="the hold is over")
     s.call("REPORT", "web", "a", "CRITICAL")

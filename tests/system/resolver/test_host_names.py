@@ -85,22 +85,23 @@ def test_it_follows_the_name(server):
         s.call("REGISTER", "db", "db.example", 5432, "TTL", "1h")
         becomes(s, "db", "10.1.0.1")
         u.behave = failed("SERVFAIL")
-        wait_until(lambda: listed(s, "db")["unresolved"] == "no name server could tell", what="a lookup has failed")
+        wait_until(lambda: listed(s, "db")["unresolved"] == "no usable response from any name server",
+                   what="a lookup has failed")
         assert s.ask("db.service.local") == ["10.1.0.1"] and s.call("INFO", "hosts")["names_unresolved"] == 1
         zone.names["db.example"] = ["10.1.0.2"]
         u.behave = zone
         becomes(s, "db", "10.1.0.2")
         del zone.names["db.example"]
         becomes(s, "db")
-        assert (listed(s, "db")["served"], listed(s, "db")["unresolved"]) == (0, "there is no such name")
-        assert "there is no such name" in s.cli("ls", "db").stdout
+        assert (listed(s, "db")["served"], listed(s, "db")["unresolved"]) == (0, "host name not found")
+        assert "host name not found" in s.cli("ls", "db").stdout
         assert len(s.wait_log("event=host_unresolved")) == 2 and len(s.wait_log("event=host_resolved")) == 1
 
 
 def test_names_of_ours_are_refused(server):
     s = server(options={"dns.domain": "service.local, corp.example"})
     for name in ("web.service.local", "CORP.example"):
-        with pytest.raises(redis.ResponseError, match="this server answers for that name itself"):
+        with pytest.raises(redis.ResponseError, match="the name is in this server's own domain"):
             s.call("REGISTER", "api", name, 80)
 
 

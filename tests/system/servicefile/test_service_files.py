@@ -102,8 +102,8 @@ def test_changes_are_watched(site):
 def test_a_broken_file_keeps_what_it_said(site):
     s = site({"web.json": text(web=[A]), "x.json": text(x=[A])})
     put(s.services / "web.json", '{"services": {\n"web": ["10.0.0.6:80",\n"10.0.0.7:port"]}}')
-    s.wait_log('reason="web.json:3: services.web[1]: port \\"port\\": a number from 0 to 65535 is expected" '
-               'impact="what the file said before holds"')
+    s.wait_log('reason="web.json:3: services.web[1]: invalid port \\"port\\": expected a number from 0 to 65535" '
+               'impact="the file\'s last valid contents remain in effect"')
     put(s.services / "x.json", text(x=["10.0.0.9:1"]))
     becomes(s, "x", ["10.0.0.9"])
     assert addresses(s, "web") == ["10.0.0.5"]
@@ -116,8 +116,8 @@ def test_a_broken_file_keeps_what_it_said(site):
 def test_a_file_that_is_wrong_at_the_start_is_said_and_others_are_served(site):
     s = site({"web.json": text(web=[A]), "bad.json": '{"services": [{"nmae": "x"}]}'})
     assert addresses(s, "web") == ["10.0.0.5"]
-    s.wait_log('bad.json:1: services[0].nmae: unknown key of a service; did you mean \\"name\\"?" '
-               'impact="nothing of the file holds"')
+    s.wait_log('bad.json:1: services[0].nmae: unknown key in a service; did you mean \\"name\\"?" '
+               'impact="the file is ignored"')
 
 
 def test_minus_t_refuses_what_a_start_only_tells(site):
@@ -131,7 +131,7 @@ def test_minus_t_refuses_what_a_start_only_tells(site):
     assert "b.json:2: services[0]: \"address\" is missing" in done.stderr
     assert subprocess.run([*command, "-o", "registry.services_dir="], capture_output=True,
                           timeout=PATIENCE_S).returncode == 0
-    assert "z.json:1: instance \"10-0-0-5-8080\" of service \"web\" is in web.json:1 already" in done.stderr
+    assert "z.json:1: instance \"10-0-0-5-8080\" of service \"web\" is already defined in web.json:1" in done.stderr
 
 
 def test_a_folder_that_comes_goes_and_comes_again(site):
@@ -171,7 +171,7 @@ def test_a_file_that_cannot_be_read_keeps_what_it_said(site):
     s = site({"web.json": text(web=[A])})
     (s.services / "web.json").unlink()
     (s.services / "web.json").mkdir()  # root reads any file, but nobody reads a folder
-    s.wait_log("web.json: this is no regular file")
+    s.wait_log("web.json: not a regular file")
     assert addresses(s, "web") == ["10.0.0.5"]
     assert info(s) == (1, 1, 1)
     (s.services / "web.json").rmdir()
@@ -182,7 +182,7 @@ def test_of_two_files_the_first_by_name_has_an_instance(site):
     s = site({"b.json": text(web=[{"id": "x", "address": "10.0.0.2", "port": 1}])})
     put(s.services / "a.json", text(web=[{"id": "x", "address": "10.0.0.1", "port": 1}]))
     becomes(s, "web", ["10.0.0.1"])
-    s.wait_log("is in a.json:1 already, which comes first\" impact=\"the rest of the file holds\"")
+    s.wait_log("is already defined in a.json:1, which takes precedence\" impact=\"the rest of the file is applied\"")
     assert info(s) == (2, 1, 1)
     (s.services / "a.json").unlink()
     becomes(s, "web", ["10.0.0.2"])
@@ -244,7 +244,7 @@ def test_a_static_name_wins(site, tmp_path):
     s = site({"web.json": text(web=[A], api=[A])}, **{"dns.zone_file": str(zone)})
     assert addresses(s, "api") == ["10.0.0.5"]
     assert addresses(s, "web") == ["192.0.2.1"]
-    s.wait_log('web.json:1: service \\"web\\": a static name of the zone is equal')
+    s.wait_log('web.json:1: service \\"web\\" conflicts with a static name in the zone')
     assert info(s) == (1, 1, 1)
 
 
@@ -255,7 +255,7 @@ def test_instances_of_files_are_checked(site):
     assert addresses(s, "web") == []
     s.call("REPORT", "web", "x", "PASSING")
     assert addresses(s, "web") == ["127.0.0.1"]
-    s.wait_log("to remove the instance (deregister_critical_service_after) means nothing")
+    s.wait_log("automatic removal (deregister_critical_service_after) is ignored")
 
 
 def test_the_sample_is_good(server, tmp_path):

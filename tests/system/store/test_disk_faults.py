@@ -167,7 +167,7 @@ def test_a_disk_that_hangs_keeps_nobody_in_the_answers(faulty):
         writer.start()
         wait_until(lambda: s.ask(NAME, "A") == ["10.0.0.1"], what="the dead to leave the answers")
         assert not replies and (state(s, "web", "ends"), state(s, "web", "fails")) == ("lost", "critical")
-        assert "does not answer" in s.call("INFO", "store")["store_failing"]
+        assert "disk I/O is stalled" in s.call("INFO", "store")["store_failing"]
         disk.heal()
         writer.join(PATIENCE_S)
         assert replies[0][0] == "new"
@@ -307,7 +307,7 @@ def test_a_start_on_a_full_disk(small_disk):
         s.call("REGISTER", "web", "10.0.0.1", 80)
     fill(small_disk / "filler")
     try:
-        start_fails(s, f"{path}: no space is left for it")
+        start_fails(s, f"{path}: no space left on the disk")
         os.unlink(small_disk / "filler")
         with running_without_end(s):
             assert s.ask(NAME, "A") == ["10.0.0.1"]

@@ -157,7 +157,7 @@ def test_what_stays_as_it_was(store_server, kill):
             else new["lease"] - 100 < new["remaining"] <= new["lease"]
     assert [r["id"] for r in rows(s)] == ["i5", "i3", "i9", "forever"]
     assert state(s, "web", "i3") == "draining"
-    with pytest.raises(Exception, match="is held for"):
+    with pytest.raises(Exception, match="is blocked from re-registering for"):
         s.call("REGISTER", "web", "10.0.0.8", 80, "ID", "gone")
     assert s.call("REGISTER", "web", "10.0.0.10", 80, "ID", "new")[2] > revision
     assert s.call("DRAIN", "web", "i3", "OFF") == 0 and state(s, "web", "i3") == "passing"

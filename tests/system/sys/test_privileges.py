@@ -23,7 +23,7 @@ def port_53():
 
 
 def is_filtering(s):
-    return "built without a filter" not in s.log()  # as with sanitizers
+    return "built without system call filtering (seccomp)" not in s.log()  # as with sanitizers
 
 
 def assert_is_confined(s, user):
@@ -77,7 +77,7 @@ def test_the_first_script_needs_a_restart(server):
         pytest.skip("this build filters nothing")
     s.write("rollcalld.conf", "[script disk]\ncommand = /bin/true\n")
     s.signal(signal.SIGHUP)
-    s.wait_log("needs a restart: the sandbox of a server without them runs no program")
+    s.wait_log("requires a restart: the current sandbox does not allow running programs")
     assert_serves(s)
 
 

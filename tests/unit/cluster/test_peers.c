@@ -172,7 +172,7 @@ static void silence_ends_all_and_is_remembered(void **state)
     wait_end(0);
     wait_end(1);
     assert_int_equal(ends[0].code, ERR_UNAVAILABLE);
-    assert_string_equal(ends[0].text, "the node that keeps the lease cannot be reached");
+    assert_string_equal(ends[0].text, "the node that owns the lease is unreachable");
     close(far);
     far = -1;
     ask(2, LONG_MS);

@@ -180,20 +180,20 @@ static void test_wrong_values(void **state)
         const char *value, *text;
     } rows[] = {
         {"", "service is missing"},
-        {"{\"json\":1}", "\"{\"json\":1}\": a word, a blank and a value are expected"},
+        {"{\"json\":1}", "invalid field \"{\"json\":1}\": expected a name, a space and a value"},
         {"service web\n", "id is missing"},
-        {"service web\nid y\n", "it belongs to the key web/y"},
-        {"service w b\nid x\n", "service \"w b\": a name is 1 to 62 letters"},
-        {"service web\nid x\nheld_until_ms soon\n", "held_until_ms \"soon\": a number is expected"},
+        {"service web\nid y\n", "the record does not match its etcd key; expected the key web/y"},
+        {"service w b\nid x\n", "invalid service \"w b\": expected 1 to 62 letters"},
+        {"service web\nid x\nheld_until_ms soon\n", "invalid held_until_ms \"soon\": expected a number"},
         {"service web\nid x\nheld_until_ms 99999999999999999999\n",
-         "held_until_ms \"99999999999999999999\": a number is expected"},
-        {"service web\nid x\n", "owner: the name of a node is expected"},
-        {"owner a/b\nservice web\nid x\n", "owner: the name of a node is expected"},
+         "invalid held_until_ms \"99999999999999999999\": expected a number"},
+        {"service web\nid x\n", "invalid owner: expected a node name"},
+        {"owner a/b\nservice web\nid x\n", "invalid owner: expected a node name"},
         {GOOD, "address, port or lease_ms is missing or too large"},
         {GOOD "port 80\nlease_ms 4294967296\n", "address, port or lease_ms is missing or too large"},
-        {GOOD "port 80000\n", "port \"80000\": a number from 0 to 65535 is expected"},
-        {GOOD "port 80\nstate none\n", "state \"none\": there is none of that name"},
-        {GOOD "port 80\n\ncolour red", "\"colour\": tag, meta, port, check, region or addr"},
+        {GOOD "port 80000\n", "invalid port \"80000\": expected a number from 0 to 65535"},
+        {GOOD "port 80\nstate none\n", "unknown instance state \"none\""},
+        {GOOD "port 80\n\ncolour red", "invalid attribute \"colour\": expected tag, meta, port, check, region or addr"},
     };
     for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
         struct record r;

@@ -31,25 +31,26 @@ static void assert_no_listen(const char *text, const char *message)
     assert_string_equal(e.text, message);
 }
 
-#define LISTEN_FORMS "should be address:port, [v6]:port or unix:/path, with a port up to 65535"
+#define LISTEN_FORMS "expected address:port, [v6]:port or unix:/path, with a port up to 65535"
 
 static void listeners(void **state)
 {
     assert_listen("127.0.0.1:53", false, "127.0.0.1", 53);
     assert_listen("[2001:db8::1]:0", true, "2001:db8::1", 0);
-    assert_no_listen("127.0.0.1", "\"127.0.0.1\" " LISTEN_FORMS);
-    assert_no_listen("[::1]", "\"[::1]\" " LISTEN_FORMS);
-    assert_no_listen("127.0.0.1:65536", "\"127.0.0.1:65536\" " LISTEN_FORMS);
-    assert_no_listen("127.0.0.1:+5", "\"127.0.0.1:+5\" " LISTEN_FORMS);
-    assert_no_listen("127.0.0.1:", "\"127.0.0.1:\" " LISTEN_FORMS);
-    assert_no_listen("", "\"\" " LISTEN_FORMS);
-    assert_no_listen("::1:53", "\"::1:53\": an IPv6 address goes in brackets, as [::1]:53");
-    assert_no_listen("*:53", "\"*\" is not an address; every address is 0.0.0.0:53 or [::]:53");
-    assert_no_listen("[]:53", "\"\" is not an address; every address is 0.0.0.0:53 or [::]:53");
-    assert_no_listen(":53", "\"\" is not an address; every address is 0.0.0.0:53 or [::]:53");
-    assert_no_listen("]:53", "\"]\" is not an address; every address is 0.0.0.0:53 or [::]:53");
-    assert_no_listen("unix:run",
-                     "\"unix:run\" should be unix: and an absolute path, as unix:/run/rollcall/rollcall.sock");
+    assert_no_listen("127.0.0.1", "invalid address \"127.0.0.1\": " LISTEN_FORMS);
+    assert_no_listen("[::1]", "invalid address \"[::1]\": " LISTEN_FORMS);
+    assert_no_listen("127.0.0.1:65536", "invalid address \"127.0.0.1:65536\": " LISTEN_FORMS);
+    assert_no_listen("127.0.0.1:+5", "invalid address \"127.0.0.1:+5\": " LISTEN_FORMS);
+    assert_no_listen("127.0.0.1:", "invalid address \"127.0.0.1:\": " LISTEN_FORMS);
+    assert_no_listen("", "invalid address \"\": " LISTEN_FORMS);
+    assert_no_listen("::1:53", "invalid address \"::1:53\": enclose an IPv6 address in brackets, such as [::1]:53");
+    assert_no_listen("*:53", "invalid IP address \"*\"; to listen on all addresses, use 0.0.0.0:53 or [::]:53");
+    assert_no_listen("[]:53", "invalid IP address \"\"; to listen on all addresses, use 0.0.0.0:53 or [::]:53");
+    assert_no_listen(":53", "invalid IP address \"\"; to listen on all addresses, use 0.0.0.0:53 or [::]:53");
+    assert_no_listen("]:53", "invalid IP address \"]\"; to listen on all addresses, use 0.0.0.0:53 or [::]:53");
+    assert_no_listen(
+        "unix:run",
+        "invalid Unix socket \"unix:run\": expected an absolute path, such as unix:/run/rollcall/rollcall.sock");
     char path[160] = "unix:/", message[256];
     memset(path + 6, 'a', 106);
     struct config_listen l;
@@ -57,7 +58,7 @@ static void listeners(void **state)
     assert_true(l.is_unix);
     assert_int_equal(strlen(l.path), 107);
     path[112] = 'a';
-    snprintf(message, sizeof(message), "the path of a Unix socket has at most 107 bytes, \"%.60s...\" has 108",
+    snprintf(message, sizeof(message), "a Unix socket path is limited to 107 bytes, but \"%.60s...\" has 108",
              path + 5);
     assert_no_listen(path, message);
 }
@@ -65,13 +66,13 @@ static void listeners(void **state)
 static void listeners_are_not_repeated(void **state)
 {
     config_bad("[dns]\nlisten = 127.0.0.1:53, 127.0.0.1:53\n",
-               "t.conf:2: [dns] listen: \"127.0.0.1:53\" is there twice");
-    config_bad("[registry]\nlisten = unix:/a, unix:/a\n", "t.conf:2: [registry] listen: \"unix:/a\" is there twice");
-    config_bad("[dns]\nlisten = 127.0.0.1:5380\n", "[registry] listen: 127.0.0.1:5380 is an address of [dns] listen");
+               "t.conf:2: [dns] listen: \"127.0.0.1:53\" is listed twice");
+    config_bad("[registry]\nlisten = unix:/a, unix:/a\n", "t.conf:2: [registry] listen: \"unix:/a\" is listed twice");
+    config_bad("[dns]\nlisten = 127.0.0.1:5380\n", "[registry] listen: 127.0.0.1:5380 is already used by [dns] listen");
     config_free(config_good("[dns]\nlisten = 127.0.0.1:0, 127.0.0.1:0\n[registry]\nlisten = 127.0.0.1:0\n"));
     config_bad("[dns]\nlisten = unix:/a\n",
-               "t.conf:2: [dns] listen: unix:/a is for the protocol only: DNS needs address:port");
-    config_bad("[dns]\nlisten =\n", "t.conf:2: [dns] listen: at least one address is needed, as 127.0.0.1:53");
+               "t.conf:2: [dns] listen: cannot serve DNS on the Unix socket unix:/a: expected address:port");
+    config_bad("[dns]\nlisten =\n", "t.conf:2: [dns] listen: at least one address is required, such as 127.0.0.1:53");
 }
 
 static void lists_have_a_bound(void **state)
@@ -85,34 +86,35 @@ static void lists_have_a_bound(void **state)
     assert_int_equal(c->dns.n_allow, CONFIG_LIST_MAX);
     config_free(c);
     buf_puts(&text, ",10.1.0.0");
-    config_bad(buf_cstr(&text), "t.conf:2: [dns] allow: too many: this list holds at most 32");
+    config_bad(buf_cstr(&text), "t.conf:2: [dns] allow: too many list entries: at most 32");
     buf_reset(&text);
     buf_puts(&text, "[region eu]\nsubnets = 10.0.0.0");
     for (int i = 1; i < CONFIG_SUBNETS_MAX; i++)
         buf_printf(&text, ",10.1.%d.0", i);
     config_free(config_good(buf_cstr(&text)));
     buf_puts(&text, ",10.2.0.0");
-    config_bad(buf_cstr(&text), "t.conf:2: [region eu] subnets: too many: this list holds at most 256");
+    config_bad(buf_cstr(&text), "t.conf:2: [region eu] subnets: too many list entries: at most 256");
     buf_fini(&text);
 }
 
 static void networks(void **state)
 {
-    config_bad("[dns]\nallow = 10.0.0.1/8\n",
-               "t.conf:2: [dns] allow: \"10.0.0.1/8\" has bits set behind its /8; a single address needs no prefix");
-    config_bad("[dns]\nallow = 10/8\n",
-               "t.conf:2: [dns] allow: \"10/8\" should be an address or a network, as 10.0.0.0/8 or 2001:db8::/32");
-    config_bad("[dns]\nallow = ::1/129\n",
-               "t.conf:2: [dns] allow: \"::1/129\" should be an address or a network, as 10.0.0.0/8 or 2001:db8::/32");
+    config_bad("[dns]\nallow = 10.0.0.1/8\n", "t.conf:2: [dns] allow: invalid network \"10.0.0.1/8\": host bits are "
+                                              "set beyond /8; omit the prefix length for a single address");
+    config_bad("[dns]\nallow = 10/8\n", "t.conf:2: [dns] allow: invalid network \"10/8\": expected an address or a "
+                                        "CIDR prefix, such as 10.0.0.0/8 or 2001:db8::/32");
+    config_bad("[dns]\nallow = ::1/129\n", "t.conf:2: [dns] allow: invalid network \"::1/129\": expected an address or "
+                                           "a CIDR prefix, such as 10.0.0.0/8 or 2001:db8::/32");
 }
 
 static void domains(void **state)
 {
-    config_bad("[dns]\ndomain = a.b, B\n", "t.conf:2: [dns] domain: a.b. lies inside b.; domains may not be nested");
-    config_bad("[dns]\ndomain = a.b, x, A.b.\n", "t.conf:2: [dns] domain: a.b. is there twice");
-    config_bad("[dns]\ndomain = .\n",
-               "t.conf:2: [dns] domain: \".\": the root cannot be served; name a domain, as service.local");
-    config_bad("[dns]\ndomain =\n", "t.conf:2: [dns] domain: at least one domain is needed, as service.local");
+    config_bad("[dns]\ndomain = a.b, B\n",
+               "t.conf:2: [dns] domain: a.b. is a subdomain of b.; domains may not be nested");
+    config_bad("[dns]\ndomain = a.b, x, A.b.\n", "t.conf:2: [dns] domain: a.b. is listed twice");
+    config_bad("[dns]\ndomain = .\n", "t.conf:2: [dns] domain: invalid domain \".\": the root zone cannot be served; "
+                                      "use a domain such as service.local");
+    config_bad("[dns]\ndomain =\n", "t.conf:2: [dns] domain: at least one domain is required, such as service.local");
     struct config *c = config_good("[dns]\ndomain = ab.c, b.c, service.local\n");
     assert_int_equal(c->dns.n_domains, 3);
     config_free(c);
@@ -126,7 +128,7 @@ static void domains(void **state)
     struct err e;
     assert_int_equal(config_parse(text, strlen(text), "t", &(struct config_source){.schema = &daemon_schema}, &c, &e),
                      ERR_BADARG);
-    assert_non_null(strstr(e.text, "is too long: a domain has at most 120 bytes"));
+    assert_non_null(strstr(e.text, "is too long: a domain is limited to 120 bytes"));
 }
 
 static void zone_files_belong_to_domains_by_their_place(void **state)
@@ -137,9 +139,8 @@ static void zone_files_belong_to_domains_by_their_place(void **state)
     assert_string_equal(c->dns.zone_files[2], "zones/c");
     assert_null(c->dns.zone_files[3]);
     config_free(c);
-    config_bad("[dns]\nzone_file = /a, /b\n",
-               "t.conf:2: [dns] zone_file: /b is file 2 of the list, but domain lists 1: the "
-               "first file belongs to the first domain");
+    config_bad("[dns]\nzone_file = /a, /b\n", "t.conf:2: [dns] zone_file: /b is zone file 2, but the domain option "
+                                              "lists only 1; zone files are matched to domains by position");
 }
 
 static void ns_addresses_of_both_families(void **state)
@@ -149,8 +150,9 @@ static void ns_addresses_of_both_families(void **state)
     assert_int_equal(c->dns.n_ns_v6, 1);
     assert_memory_equal(c->dns.ns_v4[1], "\xc0\x00\x02\x02", 4);
     config_free(c);
-    config_bad("[dns]\nns_address = ns.example\n",
-               "t.conf:2: [dns] ns_address: \"ns.example\" should be an IPv4 or IPv6 address without a port");
+    config_bad(
+        "[dns]\nns_address = ns.example\n",
+        "t.conf:2: [dns] ns_address: invalid address \"ns.example\": expected an IPv4 or IPv6 address without a port");
 }
 
 static void a_listener_beyond_loopback_needs_a_password(void **state)
@@ -176,7 +178,7 @@ static void scripts_and_the_server_have_one_user_or_root(void **state)
 {
     config_bad("[server]\nuser = nobody\n[script a]\ncommand = /bin/true\nuser = daemon\n",
                "t.conf:5: [script a] user: a server that runs as [server] user nobody cannot run scripts as daemon; "
-               "leave one of the two out");
+               "remove one of the two user options");
     config_free(config_good("[server]\nuser = nobody\n[script a]\ncommand = /bin/true\nuser = nobody\n"));
     config_free(config_good("[server]\nuser = root\n[script a]\ncommand = /bin/true\nuser = daemon\n"));
     config_free(config_good("[script a]\ncommand = /bin/true\nuser = daemon\n"));
@@ -185,24 +187,24 @@ static void scripts_and_the_server_have_one_user_or_root(void **state)
 static void leases_are_ordered(void **state)
 {
     config_bad("[registry]\nlease_default = 10s\nlease_min = 20s\n",
-               "t.conf:2: [registry] lease_default: is outside lease_min and lease_max, 20s to 1d");
+               "t.conf:2: [registry] lease_default: must be between lease_min and lease_max (20s to 1d)");
     config_bad("[registry]\nlease_max = 20s\n",
-               "t.conf:1: [registry] lease_default: is outside lease_min and lease_max, 1s to 20s");
+               "t.conf:1: [registry] lease_default: must be between lease_min and lease_max (1s to 20s)");
     config_bad("[registry]\nlease_min = 1h\nlease_max = 30m\n",
-               "t.conf:2: [registry] lease_min: 1h is more than lease_max, which is 30m");
+               "t.conf:2: [registry] lease_min: 1h exceeds lease_max, which is 30m");
 }
 
 static void ttls_are_ordered(void **state)
 {
-    config_bad("[dns]\nttl = 2s\nttl_min = 3s\n", "t.conf:2: [dns] ttl: is below ttl_min, which is 3s");
+    config_bad("[dns]\nttl = 2s\nttl_min = 3s\n", "t.conf:2: [dns] ttl: must be at least ttl_min, which is 3s");
     config_bad("[dns]\nttl_min = 3s\n[service a]\n[service b]\nttl = 2s\n",
-               "t.conf:5: [service b] ttl: is below ttl_min, which is 3s");
+               "t.conf:5: [service b] ttl: must be at least ttl_min, which is 3s");
 }
 
 static void a_check_that_names_a_script_needs_it(void **state)
 {
     config_bad("[service web]\ncheck = script:disk\n",
-               "t.conf:2: [service web] check: there is no section [script disk] that says what it runs");
+               "t.conf:2: [service web] check: the check refers to [script disk], which is not configured");
     struct config *c =
         config_good("[service web]\ncheck = script:disk\n[script disk]\ncommand = /bin/df /srv\ntimeout = 3s\n");
     assert_int_equal(c->n_scripts, 1);
@@ -219,7 +221,7 @@ static void regions_are_known_and_have_networks_of_their_own(void **state)
                "t.conf:4: [region us] fallback: there is no section [region eu-wst]; did you mean eu-west?");
     config_bad("[dns]\nregion = eu\n", "t.conf:2: [dns] region: there is no section [region eu]");
     config_bad("[region eu]\nsubnets = 10.1.0.0/16, 10.2.0.0/16\n[region us]\nsubnets = 10.0.0.0/8, 10.2.0.0/16\n",
-               "t.conf:4: [region us] subnets: network 2 of the list belongs to [region eu] already");
+               "t.conf:4: [region us] subnets: network 2 of the list already belongs to [region eu]");
     struct config *c = config_good("[dns]\nregion = EU_West\n[region eu-west]\nfallback = US\n[region us]\n");
     assert_int_equal(c->n_regions, 2);
     assert_string_equal(c->regions[0].near[0], "us");
@@ -227,7 +229,7 @@ static void regions_are_known_and_have_networks_of_their_own(void **state)
     char text[65 * 16] = "";
     for (int i = 0; i < 65; i++)
         sprintf(text + strlen(text), "[region r%d]\n", i);
-    config_bad(text, "t.conf:65: there are too many regions: at most 64");
+    config_bad(text, "t.conf:65: too many regions: at most 64");
 }
 
 int main(void)

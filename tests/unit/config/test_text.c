@@ -35,7 +35,7 @@ static void comments_blanks_and_line_ends(void **state)
 
 static void an_indented_line_is_not_more_of_the_value_above(void **state)
 {
-    config_bad("[server]\nid = a\n  b\n", "t.conf:3: neither a [section] nor \"key = value\" nor a comment");
+    config_bad("[server]\nid = a\n  b\n", "t.conf:3: syntax error: expected [section], \"key = value\" or a comment");
     struct config *c = config_good("[server]\nid = a\n  user = b\n");
     assert_string_equal(c->server.id, "a");
     assert_string_equal(c->server.user, "b");
@@ -72,7 +72,7 @@ static void unknown_names_are_refused_with_the_nearest(void **state)
     config_bad("\n[dns]\ntll = 5\n", "t.conf:3: unknown key \"tll\" in [dns]; did you mean \"ttl\"?");
     config_bad("[dns]\nTTL = 5\n", "t.conf:2: unknown key \"TTL\" in [dns]; did you mean \"ttl\"?");
     config_bad("[dns]\nlease_default = 5\n",
-               "t.conf:2: unknown key \"lease_default\" in [dns]; it belongs into [registry]");
+               "t.conf:2: unknown key \"lease_default\" in [dns]; it belongs in [registry]");
     config_bad("[dns]\nxyzzy = 5\n", "t.conf:2: unknown key \"xyzzy\" in [dns]");
     config_bad("[dsn]\n", "t.conf:1: unknown section [dsn]; did you mean [dns]?");
     config_bad("[services web]\n", "t.conf:1: unknown section [services]; did you mean [service]?");
@@ -83,25 +83,25 @@ static void unknown_names_are_refused_with_the_nearest(void **state)
 
 static void a_key_twice_is_refused(void **state)
 {
-    config_bad("[dns]\nttl = 5\n\nttl = 6\n", "t.conf:4: \"ttl\" is there twice in [dns], first on line 2");
+    config_bad("[dns]\nttl = 5\n\nttl = 6\n", "t.conf:4: duplicate key \"ttl\" in [dns], first set on line 2");
     config_bad("[dns]\nttl = 5\n[server]\n[dns]\nttl = 6\n",
-               "t.conf:5: \"ttl\" is there twice in [dns], first on line 2");
+               "t.conf:5: duplicate key \"ttl\" in [dns], first set on line 2");
     config_bad("[service web]\nttl = 5\n[service WEB]\nttl = 6\n",
-               "t.conf:4: \"ttl\" is there twice in [service web], first on line 2");
+               "t.conf:4: duplicate key \"ttl\" in [service web], first set on line 2");
 }
 
 static void headings_are_checked(void **state)
 {
-    config_bad("[dns\n", "t.conf:1: a section's heading ends with ], as [dns]");
-    config_bad("[dns] ttl = 5\n", "t.conf:1: only a comment may follow a section's heading");
-    config_bad("[dns x]\n", "t.conf:1: [dns] takes no name, \"x\" is too much");
-    config_bad("[service]\n", "t.conf:1: [service] needs a name, as [service web]");
+    config_bad("[dns\n", "t.conf:1: missing ] at the end of the section header");
+    config_bad("[dns] ttl = 5\n", "t.conf:1: unexpected text after the section header");
+    config_bad("[dns x]\n", "t.conf:1: section [dns] does not take a name; remove \"x\"");
+    config_bad("[service]\n", "t.conf:1: section [service] requires a name, for example [service web]");
     config_bad("[script a/b]\n",
-               "t.conf:1: \"a/b\" should be a script's name: 1 to 63 letters, digits, '-', '_' and '.'");
-    config_bad("[script a]\n", "t.conf:1: a script needs a command, as command = /usr/lib/rollcall/check-disk /srv");
-    config_bad("ttl = 5\n", "t.conf:1: \"ttl\" stands before the first section, as [dns]");
-    config_bad("[dns]\n= 5\n", "t.conf:2: a key is missing before the =");
-    config_bad("[dns]\nttl\n", "t.conf:2: neither a [section] nor \"key = value\" nor a comment");
+               "t.conf:1: invalid name \"a/b\": expected a script name of 1 to 63 letters, digits, '-', '_' and '.'");
+    config_bad("[script a]\n", "t.conf:1: missing script command, such as command = /usr/lib/rollcall/check-disk /srv");
+    config_bad("ttl = 5\n", "t.conf:1: key \"ttl\" must follow a section header, such as [dns]");
+    config_bad("[dns]\n= 5\n", "t.conf:2: missing key before the =");
+    config_bad("[dns]\nttl\n", "t.conf:2: syntax error: expected [section], \"key = value\" or a comment");
 }
 
 static void a_service_name_of_62_bytes_arrives_whole(void **state)
@@ -137,7 +137,7 @@ static void a_long_line_is_kept_whole_or_refused(void **state)
     snprintf(text, sizeof(text), "[server]\n#%s\nid = a\n", argument + 1);
     assert_id(text, "a");
     snprintf(text, sizeof(text), "[server]\n#%s\nid = a\n", argument);
-    config_bad(text, "t.conf:2: the line has 4097 bytes, at most 4096 are allowed");
+    config_bad(text, "t.conf:2: line too long: 4097 bytes, at most 4096 are allowed");
 }
 
 static void control_bytes_are_refused(void **state)
@@ -175,12 +175,12 @@ static void overrides_replace_the_file_and_name_themselves(void **state)
     config_free(c);
     config_bad_override("", "dns", "tll", "9", "-o dns.tll: unknown key \"tll\" in [dns]; did you mean \"ttl\"?");
     config_bad_override("", "dsn", "ttl", "9", "-o dsn.ttl: unknown section [dsn]; did you mean [dns]?");
-    config_bad_override(
-        "[dns]\nttl = 5\n", "dns", "ttl", "x",
-        "-o dns.ttl: \"x\" should be whole seconds (30s, 5m, 1h; a bare number is seconds) from 1s to 1d");
-    config_bad_override(
-        "[dns]\nttl = x\n", "dns", "max_answers", "9",
-        "t.conf:2: [dns] ttl: \"x\" should be whole seconds (30s, 5m, 1h; a bare number is seconds) from 1s to 1d");
+    config_bad_override("[dns]\nttl = 5\n", "dns", "ttl", "x",
+                        "-o dns.ttl: invalid value \"x\": expected whole seconds (30s, 5m, 1h; a bare number is "
+                        "seconds) from 1s to 1d");
+    config_bad_override("[dns]\nttl = x\n", "dns", "max_answers", "9",
+                        "t.conf:2: [dns] ttl: invalid value \"x\": expected whole seconds (30s, 5m, 1h; a bare number "
+                        "is seconds) from 1s to 1d");
 }
 
 static void files_are_read_and_missing_ones_named(void **state)

@@ -55,12 +55,18 @@ static void test_refuses(void **state)
         const char *in;
         const char *says;
     } rows[] = {
-        {"", "the root is '.'"},    {"..", "empty label"},
-        {".a", "empty label"},      {"a..b", "empty label"},
-        {"a..", "empty label"},     {"a\\", "an escape is"},
-        {"a\\1", "an escape is"},   {"a\\12x", "an escape is"},
-        {"a\\256", "an escape is"}, {"a b", "blanks"},
-        {"a\tb", "blanks"},         {"0123456789012345678901234567890123456789012345678901234567890123", "at most 63"},
+        {"", "use '.' for the root"},
+        {"..", "empty label"},
+        {".a", "empty label"},
+        {"a..b", "empty label"},
+        {"a..", "empty label"},
+        {"a\\", "an escape must be"},
+        {"a\\1", "an escape must be"},
+        {"a\\12x", "an escape must be"},
+        {"a\\256", "an escape must be"},
+        {"a b", "spaces"},
+        {"a\tb", "spaces"},
+        {"0123456789012345678901234567890123456789012345678901234567890123", "exceeds 63"},
     };
     for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
         struct dns_name n;
@@ -90,7 +96,7 @@ static void test_name_length_limit(void **state)
     struct dns_name over;
     strcat(text, "bb");
     assert_int_equal(dns_name_parse(text, &over, &e), ERR_BADARG);
-    assert_non_null(strstr(e.text, "at most 255"));
+    assert_non_null(strstr(e.text, "exceeds 255"));
     text[strlen(text) - 1] = '\0';
     assert_int_equal(name_of(text).len, 255);
 }

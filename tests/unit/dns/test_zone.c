@@ -211,7 +211,7 @@ static void test_chains_between_files(void **state)
     zone_free(first);
     first = zone_of("web A 10.0.0.1\nX CNAME back.Corp.example.\n");
     assert_int_equal(zone_check_between((const struct zone *[]){first, NULL, other}, labels, 3, &e), ERR_FORMAT);
-    assert_string_equal(e.text, "z:2: the CNAME of 'X.service.local.' leads back to itself");
+    assert_string_equal(e.text, "z:2: the CNAME of 'X.service.local.' forms a loop");
     zone_free(first);
     zone_free(other);
 }
@@ -225,55 +225,56 @@ static void test_refusals(void **state)
         /* shape of the text */
         {"a A 10.0.0.1\nb TXT ( \"x\"\nc A 10.0.0.2\n", "z:2: a parenthesis is opened"},
         {"a TXT (\n( x\n", "z:1: a parenthesis is opened"},
-        {"a A (\n10.0.0.1 ))\n", "z:2: a parenthesis is closed"},
+        {"a A (\n10.0.0.1 ))\n", "z:2: unmatched closing parenthesis"},
         {"a TXT \"open\nb A 10.0.0.1\n", "z:1: a quoted string is not closed"},
         {"a TXT \"open", "z:1: a quoted string is not closed"},
         {"a TXT x\"y\"\n", "z:1: a quote inside a word"},
-        {"a TXT \"x\"y\n", "z:1: after a closing quote"},
+        {"a TXT \"x\"y\n", "z:1: missing space after a closing quote"},
         {"a TXT x\\\n", "z:1: a line ends with a backslash"},
         {"a TXT \"x\\\n\"", "z:1: a line ends with a backslash"},
-        {"\n\na TXT \"\001\"\n", "z:3: there is a control byte"},
+        {"\n\na TXT \"\001\"\n", "z:3: invalid control character; escape it as \\DDD"},
         /* directives */
         {"$INCLUDE other.zone\n", "z:1: $INCLUDE is not supported; put"},
-        {"$GENERATE 1-9 a A 10.0.0.$\n", "z:1: $GENERATE is not supported; write"},
-        {"$FOO 1\n", "z:1: $FOO is unknown; there are"},
-        {"$TTL\n", "z:1: $TTL takes one value"},
-        {"$TTL 1 2\n", "z:1: $TTL takes one value"},
-        {"$TTL x\n", "z:1: 'x' is no TTL"},
-        {"$TTL 2147483648\n", "z:1: '2147483648' is no TTL; 0 to 2147483647"},
-        {"$TTL 4000w\n", "z:1: '4000w' is no TTL; 0 to 2147483647"},
-        {"$ORIGIN a..b\n", "z:1: name 'a..b': there is an empty label"},
+        {"$GENERATE 1-9 a A 10.0.0.$\n", "z:1: $GENERATE is not supported; list each record"},
+        {"$FOO 1\n", "z:1: unknown directive $FOO; only"},
+        {"$TTL\n", "z:1: $TTL requires exactly one value"},
+        {"$TTL 1 2\n", "z:1: $TTL requires exactly one value"},
+        {"$TTL x\n", "z:1: invalid TTL 'x': expected"},
+        {"$TTL 2147483648\n", "z:1: invalid TTL '2147483648': expected 0 to 2147483647"},
+        {"$TTL 4000w\n", "z:1: invalid TTL '4000w': expected 0 to 2147483647"},
+        {"$ORIGIN a..b\n", "z:1: invalid name 'a..b': empty label"},
         /* heads */
-        {"  A 10.0.0.1\n", "z:1: the first record needs a name"},
-        {"a\n", "z:1: the record has no type"},
-        {"a 300 IN\n", "z:1: the record has no type"},
-        {"a FOO 1\n", "z:1: 'FOO' is no record type; a record is"},
-        {"a TYPE65536 \\# 0\n", "z:1: 'TYPE65536' is no type"},
-        {"a TYPE0 \\# 0\n", "z:1: 'TYPE0' is no record type"},
-        {"a ANY x\n", "z:1: class ANY is not served"},
-        {"a OPT x\n", "z:1: 'OPT' is a type of questions"},
-        {"a AXFR x\n", "z:1: 'AXFR' is a type of questions"},
-        {"a TYPE255 \\# 0\n", "z:1: 'TYPE255' is a type of questions"},
-        {"a CH TXT x\n", "z:1: class CH is not served; only IN"},
-        {"a CLASS3 TXT x\n", "z:1: class CLASS3 is not served; only IN"},
-        {"a 2147483648 A 10.0.0.1\n", "z:1: '2147483648' is no TTL; 0 to 2147483647"},
-        {"a 1x A 10.0.0.1\n", "z:1: '1x' is no TTL"},
-        {"a 1 2 A 10.0.0.1\n", "z:1: '2' is no record type"},
-        {"a..b A 10.0.0.1\n", "z:1: name 'a..b': there is an empty label"},
-        {"\"a\" A 10.0.0.1\n", "z:1: names are written without quotes"},
+        {"  A 10.0.0.1\n", "z:1: the first record needs an owner name"},
+        {"a\n", "z:1: missing record type"},
+        {"a 300 IN\n", "z:1: missing record type"},
+        {"a FOO 1\n", "z:1: unknown record type 'FOO'; the syntax is"},
+        {"a TYPE65536 \\# 0\n", "z:1: invalid record type 'TYPE65536': expected"},
+        {"a TYPE0 \\# 0\n", "z:1: unknown record type 'TYPE0'"},
+        {"a ANY x\n", "z:1: class ANY is not supported; use IN"},
+        {"a OPT x\n", "z:1: type 'OPT' is only valid in queries"},
+        {"a AXFR x\n", "z:1: type 'AXFR' is only valid in queries"},
+        {"a TYPE255 \\# 0\n", "z:1: type 'TYPE255' is only valid in queries"},
+        {"a CH TXT x\n", "z:1: class CH is not supported; use IN"},
+        {"a CLASS3 TXT x\n", "z:1: class CLASS3 is not supported; use IN"},
+        {"a 2147483648 A 10.0.0.1\n", "z:1: invalid TTL '2147483648': expected 0 to 2147483647"},
+        {"a 1x A 10.0.0.1\n", "z:1: invalid TTL '1x': expected"},
+        {"a 1 2 A 10.0.0.1\n", "z:1: unknown record type '2'"},
+        {"a..b A 10.0.0.1\n", "z:1: invalid name 'a..b': empty label"},
+        {"\"a\" A 10.0.0.1\n", "z:1: a domain name must not be quoted"},
         /* places */
-        {"www.example.com. A 10.0.0.1\n", "z:1: 'www.example.com.' is outside 'service.local.'"},
+        {"www.example.com. A 10.0.0.1\n", "z:1: 'www.example.com.' is outside the zone 'service.local.'"},
         {"local. A 10.0.0.1\n", "z:1: 'local.' is outside"},
         {"xservice.local. A 10.0.0.1\n", "z:1: 'xservice.local.' is outside"},
-        {"* A 10.0.0.1\n", "z:1: wildcards are not served; write"},
-        {"*.a A 10.0.0.1\n", "z:1: wildcards are not served"},
-        {"\\042 A 10.0.0.1\n", "z:1: wildcards are not served"},
-        {"@ NS ns\nsub NS ns.sub\n", "z:2: NS below the apex"},
-        {"a SOA ns h 1 1 1 1 1\n", "z:1: the SOA belongs to 'service.local.'"},
-        {"@ SOA ns h 1 1 1 1 1\na A 10.0.0.1\n@ SOA ns h 2 1 1 1 1\n", "z:3: a second SOA (the first is on line 1)"},
+        {"* A 10.0.0.1\n", "z:1: wildcards are not supported; list each name instead of"},
+        {"*.a A 10.0.0.1\n", "z:1: wildcards are not supported; list each name instead of"},
+        {"\\042 A 10.0.0.1\n", "z:1: wildcards are not supported; list each name instead of"},
+        {"@ NS ns\nsub NS ns.sub\n", "z:2: cannot delegate"},
+        {"a SOA ns h 1 1 1 1 1\n", "z:1: the SOA record must be at the apex 'service.local.'"},
+        {"@ SOA ns h 1 1 1 1 1\na A 10.0.0.1\n@ SOA ns h 2 1 1 1 1\n",
+         "z:3: duplicate SOA record (the first is on line 1)"},
         /* types that are not served */
-        {"a DNAME b\n", "z:1: DNAME is not served; write a CNAME"},
-        {"a TYPE39 \\# 1 00\n", "z:1: DNAME is not served"},
+        {"a DNAME b\n", "z:1: DNAME is not supported; use a CNAME"},
+        {"a TYPE39 \\# 1 00\n", "z:1: DNAME is not supported; use"},
         {"a RRSIG A 5 3 86400 20300101000000 20290101000000 1 a. AAAA\n", "remove RRSIG"},
         {"a NSEC b A\n", "remove NSEC"},
         {"a NSEC3 1 1 12 aabb 2vptu5timamqttgl4luu9kg21e0aor3s A\n", "remove NSEC3"},
@@ -288,53 +289,53 @@ static void test_refusals(void **state)
         {"a TYPE25 \\# 0\n", "remove KEY"},
         {"a TYPE30 \\# 0\n", "remove NXT"},
         /* data */
-        {"a A\n", "z:1: the data of A is wrong"},
-        {"a A 10.0.0\n", "right would be: 10.0.0.5"},
-        {"a A 10.0.0.1 10.0.0.2\n", "right would be: 10.0.0.5"},
-        {"a AAAA 10.0.0.1\n", "right would be: 2001:db8::5"},
-        {"a MX mail\n", "z:1: 'mail' is no number from 0 to 65535"},
-        {"a MX 70000 mail\n", "z:1: '70000' is no number from 0 to 65535"},
-        {"a MX -1 mail\n", "z:1: '-1' is no number from 0 to 65535"},
-        {"a MX 10\n", "right would be: 10 mail"},
-        {"a SRV 0 1 65536 h\n", "z:1: '65536' is no number from 0 to 65535"},
-        {"a SRV 0 1 80\n", "right would be: 0 1 8080 host"},
-        {"a CAA 256 issue \"x\"\n", "z:1: '256' is no number from 0 to 255"},
-        {"a CNAME \"b\"\n", "z:1: names are written without quotes"},
-        {"a CNAME b..c\n", "z:1: the data of CNAME is wrong"},
-        {"a CNAME b c\n", "z:1: the data of CNAME is wrong"},
-        {"a TXT\n", "z:1: the data of TXT is wrong"},
-        {"@ SOA ns h 4294967296 1 1 1 1\n", "z:1: '4294967296' is no number from 0 to 4294967295"},
-        {"@ SOA ns h 1 1 1 1 2147483648\n", "z:1: '2147483648' is no time"},
-        {"@ SOA ns h 1 1 1 1\n", "right would be: ns hostmaster"},
-        {"a NULL x\n", "z:1: the data of NULL is wrong"},
-        {"a SVCB 1 b alpn=h2 alpn=h3\n", "z:1: the data of SVCB is wrong"},
+        {"a A\n", "z:1: invalid A record data"},
+        {"a A 10.0.0\n", "example: 10.0.0.5"},
+        {"a A 10.0.0.1 10.0.0.2\n", "example: 10.0.0.5"},
+        {"a AAAA 10.0.0.1\n", "example: 2001:db8::5"},
+        {"a MX mail\n", "z:1: invalid number 'mail': expected 0 to 65535"},
+        {"a MX 70000 mail\n", "z:1: invalid number '70000': expected 0 to 65535"},
+        {"a MX -1 mail\n", "z:1: invalid number '-1': expected 0 to 65535"},
+        {"a MX 10\n", "example: 10 mail"},
+        {"a SRV 0 1 65536 h\n", "z:1: invalid number '65536': expected 0 to 65535"},
+        {"a SRV 0 1 80\n", "example: 0 1 8080 host"},
+        {"a CAA 256 issue \"x\"\n", "z:1: invalid number '256': expected 0 to 255"},
+        {"a CNAME \"b\"\n", "z:1: a domain name must not be quoted"},
+        {"a CNAME b..c\n", "z:1: invalid CNAME record data"},
+        {"a CNAME b c\n", "z:1: invalid CNAME record data"},
+        {"a TXT\n", "z:1: invalid TXT record data"},
+        {"@ SOA ns h 4294967296 1 1 1 1\n", "z:1: invalid number '4294967296': expected 0 to 4294967295"},
+        {"@ SOA ns h 1 1 1 1 2147483648\n", "z:1: invalid time '2147483648': expected"},
+        {"@ SOA ns h 1 1 1 1\n", "example: ns hostmaster"},
+        {"a NULL x\n", "z:1: invalid NULL record data"},
+        {"a SVCB 1 b alpn=h2 alpn=h3\n", "z:1: invalid SVCB record data"},
         /* generic data */
-        {"a TYPE65280 \\#\n", "z:1: after \\# comes the number of bytes"},
-        {"a TYPE65280 \\# x\n", "z:1: after \\# comes the number of bytes"},
-        {"a TYPE65280 \\# 65536 00\n", "z:1: after \\# comes the number of bytes"},
-        {"a TYPE65280 \\# 2 abc\n", "z:1: \\# announces 2 bytes, the data has 1 and a half"},
-        {"a TYPE65280 \\# 1 abc\n", "z:1: \\# announces 1 bytes, the data has 1 and a half"},
-        {"a TYPE65280 \\# 1 abcd\n", "z:1: \\# announces 1 bytes, the data has 2"},
-        {"a TYPE65280 \\# 1 xy\n", "z:1: 'x' is no hexadecimal digit"},
-        {"a A \\# 3 0a0000\n", "right would be: 10.0.0.5"},
-        {"a TYPE5 \\# 5 0161000000\n", "z:1: the data of CNAME is wrong"},
-        {"a TXT \\# 0\n", "z:1: the data of TXT is wrong"},
-        {"a TXT \\# 2 0561\n", "z:1: the data of TXT is wrong"},
-        {"a CAA \\# 2 0001\n", "z:1: the data of CAA is wrong"},
-        {"a CAA \\# 3 000061\n", "z:1: the data of CAA is wrong"},
-        {"a MX \\# 2 0001\n", "z:1: the data of MX is wrong"},
-        {"a SRV \\# 9 000000000000c00c00\n", "z:1: the data of SRV is wrong"},
-        {"@ SOA \\# 3 000000\n", "z:1: the data of SOA is wrong"},
+        {"a TYPE65280 \\#\n", "z:1: \\# must be followed by the RDATA length"},
+        {"a TYPE65280 \\# x\n", "z:1: \\# must be followed by the RDATA length"},
+        {"a TYPE65280 \\# 65536 00\n", "z:1: \\# must be followed by the RDATA length"},
+        {"a TYPE65280 \\# 2 abc\n", "z:1: \\# declares 2 bytes, but the data has 1 and a half"},
+        {"a TYPE65280 \\# 1 abc\n", "z:1: \\# declares 1 bytes, but the data has 1 and a half"},
+        {"a TYPE65280 \\# 1 abcd\n", "z:1: \\# declares 1 bytes, but the data has 2"},
+        {"a TYPE65280 \\# 1 xy\n", "z:1: invalid hexadecimal digit 'x'"},
+        {"a A \\# 3 0a0000\n", "example: 10.0.0.5"},
+        {"a TYPE5 \\# 5 0161000000\n", "z:1: invalid CNAME record data"},
+        {"a TXT \\# 0\n", "z:1: invalid TXT record data"},
+        {"a TXT \\# 2 0561\n", "z:1: invalid TXT record data"},
+        {"a CAA \\# 2 0001\n", "z:1: invalid CAA record data"},
+        {"a CAA \\# 3 000061\n", "z:1: invalid CAA record data"},
+        {"a MX \\# 2 0001\n", "z:1: invalid MX record data"},
+        {"a SRV \\# 9 000000000000c00c00\n", "z:1: invalid SRV record data"},
+        {"@ SOA \\# 3 000000\n", "z:1: invalid SOA record data"},
         /* records against each other */
         {"a CNAME b\nc A 10.0.0.1\nA TXT x\n", "z:3: 'a.service.local.' has a CNAME and other data (lines 1 and 3)"},
         {"a A 10.0.0.1\na CNAME b\n", "z:2: 'a.service.local.' has a CNAME and other data"},
         {"a CNAME b\na CNAME c\n", "z:2: 'a.service.local.' has a CNAME and other data"},
-        {"@ CNAME b\n", "z:1: a CNAME at the apex"},
-        {"a CNAME a\n", "z:1: the CNAME of 'a.service.local.' leads back to itself"},
-        {"a CNAME b\nb CNAME C\nc CNAME A\n", "leads back to itself"},
+        {"@ CNAME b\n", "z:1: a CNAME is not allowed at the zone apex"},
+        {"a CNAME a\n", "z:1: the CNAME of 'a.service.local.' forms a loop"},
+        {"a CNAME b\nb CNAME C\nc CNAME A\n", "forms a loop"},
         {"c1 CNAME c2\nc2 CNAME c3\nc3 CNAME c4\nc4 CNAME c5\nc5 CNAME c6\nc6 CNAME c7\nc7 CNAME c8\n"
          "c8 CNAME c9\nc9 CNAME end\n",
-         "z:1: the CNAME of 'c1.service.local.' leads over more than 8 links"},
+         "z:1: the CNAME chain of 'c1.service.local.' has more than 8 links"},
     };
     for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
         struct zone *z = NULL;
@@ -361,13 +362,13 @@ static void test_long_names_and_labels_in_errors(void **state)
     strcpy(text + 64, " A 10.0.0.1\n");
     assert_int_equal(zone_parse(text, strlen(text), label, &apex, 5, &z, &e), ERR_FORMAT);
     assert_memory_equal(e.text, "...ddd", 6);
-    assert_non_null(strstr(e.text, "/x.zone:1: name 'aaa"));
+    assert_non_null(strstr(e.text, "/x.zone:1: invalid name 'aaa"));
     text[0] = '\0';
     for (int i = 0; i < 122; i++)
         strcat(text, "a.");
     strcat(text, "a A 10.0.0.1\n"); /* 123 labels of one byte and service.local: 246 + 15 */
     assert_int_equal(zone_parse(text, strlen(text), "z", &apex, 5, &z, &e), ERR_FORMAT);
-    assert_non_null(strstr(e.text, "with its origin is over 255 bytes"));
+    assert_non_null(strstr(e.text, "with its origin exceeds 255 bytes"));
 }
 
 static void test_the_longest_record(void **state)
@@ -385,8 +386,8 @@ static void test_the_longest_record(void **state)
         if (n_bytes == longest)
             assert_int_equal(z->rrsets[0].rdata[0].len, longest);
         else
-            assert_string_equal(e.text, "z:1: with this record 'a.service.local.' takes 65254 bytes for type 65280; a "
-                                        "DNS message has room for 65253");
+            assert_string_equal(e.text, "z:1: RRset too large: 'a.service.local.' needs 65254 bytes for type 65280, "
+                                        "but a DNS message has room for 65253");
         zone_free(z);
     }
     strcpy(text, "a TXT");
@@ -422,7 +423,7 @@ static void test_the_largest_set(void **state)
         assert_int_equal(parse(text, &z, &e), n == most ? 0 : ERR_FORMAT);
         if (n > most) {
             char begin[32];
-            snprintf(begin, sizeof(begin), "z:%u: with this record 'big.", n + 1);
+            snprintf(begin, sizeof(begin), "z:%u: RRset too large: 'big.", n + 1);
             assert_non_null(strstr(e.text, begin));
         }
         zone_free(z);

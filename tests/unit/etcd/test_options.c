@@ -13,9 +13,8 @@
 #define HERE "[registry]\nlisten = 10.0.0.5:5380\ninsecure = yes\n"
 
 #define NO_ADDRESS                                                                                                     \
-    "other nodes need it: [registry] listen has no single address that other machines reach. Say where this node is, " \
-    "as 10.0.0.5:5380, "                                                                                               \
-    "or 127.0.0.1:5380 if all nodes are on this machine"
+    "required because [registry] listen has no specific address that other nodes can reach; set this node's address, " \
+    "such as 10.0.0.5:5380 (127.0.0.1:5380 if all nodes are local)"
 
 static void the_defaults_need_an_address_alone(void **state)
 {
@@ -42,53 +41,50 @@ static void the_first_address_that_others_reach_is_taken(void **state)
 
 static void an_address_is_one_place(void **state)
 {
-    const char *where = "t.conf:4: [etcd] address: it should be the one address and port at which other nodes reach "
-                        "this one, as 10.0.0.5:5380";
+    const char *where = "t.conf:4: [etcd] address: must be the specific address and port at which other nodes reach "
+                        "this node, such as 10.0.0.5:5380";
     config_bad(ETCD "address = 0.0.0.0:5380\n", where);
     config_bad(ETCD "address = 10.0.0.5:0\n", where);
     config_bad(ETCD "address = unix:/s\n", where);
-    config_bad(ETCD "address = node-1:5380\n",
-               "t.conf:4: [etcd] address: \"node-1\" is not an address; every address is 0.0.0.0:5380 or [::]:5380");
+    config_bad(ETCD "address = node-1:5380\n", "t.conf:4: [etcd] address: invalid IP address \"node-1\"; to listen on "
+                                               "all addresses, use 0.0.0.0:5380 or [::]:5380");
 }
 
 static void names_have_a_form(void **state)
 {
     const char *prefix =
-        "t.conf:4: [etcd] prefix: it should be letters, digits and \"-_./\" with a / at the end, as /rollcall/";
+        "t.conf:4: [etcd] prefix: must consist of letters, digits and \"-_./\" and end with /, such as /rollcall/";
     config_bad(ETCD "prefix = /rollcall\n", prefix);
     config_bad(ETCD "prefix =\n", prefix);
-    config_bad(ETCD "node = a/b\n", "t.conf:4: [etcd] node: a node's name has letters, digits, '-', '_' and '.' only");
+    config_bad(ETCD "node = a/b\n",
+               "t.conf:4: [etcd] node: a node name may contain only letters, digits, '-', '_' and '.'");
     config_bad(ETCD "endpoints =\n",
-               "t.conf:4: [etcd] endpoints: at least one member of etcd is needed, as 127.0.0.1:2379");
-    config_bad(ETCD "endpoints = e:x\n",
-               "t.conf:4: [etcd] endpoints: \"e:x\" should be host:port, as 10.0.0.5:2379, [2001:db8::5]:2379 "
-               "or etcd-1.example:2379");
-    config_bad(
-        ETCD "endpoints = https://e:2379\n",
-        "t.conf:4: [etcd] endpoints: \"https://e:2379\" should be host:port alone; tls = yes is what https:// says");
+               "t.conf:4: [etcd] endpoints: at least one etcd endpoint is required, such as 127.0.0.1:2379");
+    config_bad(ETCD "endpoints = e:x\n", "t.conf:4: [etcd] endpoints: invalid endpoint \"e:x\": expected host:port, "
+                                         "such as 10.0.0.5:2379, [2001:db8::5]:2379 or etcd-1.example:2379");
+    config_bad(ETCD "endpoints = https://e:2379\n",
+               "t.conf:4: [etcd] endpoints: invalid endpoint \"https://e:2379\": expected host:port without a scheme; "
+               "set tls = yes instead of https://");
 }
 
 static void times_are_ordered(void **state)
 {
     config_bad(HERE ETCD "max_staleness = 4s\n",
-               "t.conf:7: [etcd] max_staleness: it should be at most half of session, which "
-               "is 6s: others take over what a silent node has, "
-               "and that must know before");
+               "t.conf:7: [etcd] max_staleness: must be at most half of session, which is 6s, so that an isolated node "
+               "stops accepting writes before other nodes take over");
     config_bad(HERE ETCD "stale_after = 1s\n",
-               "t.conf:7: [etcd] stale_after: it should not be shorter than max_staleness, which is 2s");
+               "t.conf:7: [etcd] stale_after: must be at least max_staleness, which is 2s");
     config_free(config_good(HERE ETCD "max_staleness = 3s\nstale_after = 0\n"));
 }
 
 static void files_and_users_come_in_pairs(void **state)
 {
-    config_bad(HERE ETCD "ca_file = /c\n", "t.conf:7: [etcd] ca_file: it is of no use without tls = yes");
-    config_bad(HERE ETCD "cert_file = /c\n", "t.conf:7: [etcd] cert_file: it is of no use without tls = yes");
-    config_bad(HERE ETCD "tls = yes\ncert_file = /c\n",
-               "t.conf:6: [etcd] key_file: cert_file needs the file of its key");
-    config_bad(HERE ETCD "tls = yes\nkey_file = /c\n",
-               "t.conf:6: [etcd] cert_file: key_file is the key of which certificate?");
-    config_bad(HERE ETCD "user = a\n", "t.conf:6: [etcd] password_file: user needs the file of its password");
-    config_bad(HERE ETCD "password_file = /p\n", "t.conf:6: [etcd] user: password_file is the password of whom?");
+    config_bad(HERE ETCD "ca_file = /c\n", "t.conf:7: [etcd] ca_file: requires tls = yes");
+    config_bad(HERE ETCD "cert_file = /c\n", "t.conf:7: [etcd] cert_file: requires tls = yes");
+    config_bad(HERE ETCD "tls = yes\ncert_file = /c\n", "t.conf:6: [etcd] key_file: required when cert_file is set");
+    config_bad(HERE ETCD "tls = yes\nkey_file = /c\n", "t.conf:6: [etcd] cert_file: required when key_file is set");
+    config_bad(HERE ETCD "user = a\n", "t.conf:6: [etcd] password_file: required when user is set");
+    config_bad(HERE ETCD "password_file = /p\n", "t.conf:6: [etcd] user: required when password_file is set");
     config_free(config_good(HERE ETCD
                             "tls = yes\nca_file = /a\ncert_file = /c\nkey_file = /k\nuser = u\npassword_file = /p\n"));
 }
@@ -102,19 +98,18 @@ static void what_is_imported_has_no_lease(void **state)
 {
     config_free(config_good("[registry]\nallow_permanent = no\n[etcd]\nendpoints = a:1\nimport = plain:/svc\n"));
     config_bad(HERE ETCD "import = plain:/svc\n[registry]\nallow_permanent = no\n",
-               "t.conf:7: [etcd] import: in a cluster it needs [registry] allow_permanent = yes: it has no lease but "
-               "its key's");
+               "t.conf:7: [etcd] import: requires [registry] allow_permanent = yes in a cluster, because imported "
+               "instances are registered without a lease");
 }
 
 static void imports_have_a_form(void **state)
 {
 #define WRONG(text)                                                                                                    \
-    "t.conf:2: [etcd] import: \"" text                                                                                 \
-    "\" should be the beginning of keys, as plain:/svc, or names of services that are "                                \
-    "keys themselves, as plain:=user_service|video_service"
-    config_bad("[etcd]\nimport = /svc\n",
-               "t.conf:2: [etcd] import: \"/svc\" should be skydns:, endpoints: or plain: with the "
-               "beginning of the keys behind it, as skydns:/skydns");
+    "t.conf:2: [etcd] import: invalid value \"" text                                                                   \
+    "\": expected a key prefix, such as plain:/svc, or a list of keys named after "                                    \
+    "services, such as plain:=user_service|video_service"
+    config_bad("[etcd]\nimport = /svc\n", "t.conf:2: [etcd] import: invalid value \"/svc\": expected skydns:, "
+                                          "endpoints: or plain: followed by a key prefix, such as skydns:/skydns");
     config_bad("[etcd]\nimport = plain:web=/nodes\n", WRONG("plain:web=/nodes"));
     config_bad("[etcd]\nimport = plain:=/nodes\n", WRONG("plain:=/nodes"));
     config_bad("[etcd]\nimport = plain:/svc plain:/b\n", WRONG("plain:/svc plain:/b"));
@@ -125,15 +120,17 @@ static void exports_have_keys_of_their_own(void **state)
     config_free(
         config_good(HERE ETCD "export = plain:/rollcall2, endpoints:/svc, plain:=web|api, endpoints:=webapi|ap\n"));
     config_bad("[etcd]\nendpoints = a:1\nexport = plain:=web|video, endpoints:=api|video\n",
-               "t.conf:3: [etcd] export: web|video and api|video: each form needs keys of its own");
+               "t.conf:3: [etcd] export: web|video and api|video overlap; use a separate key prefix for each export");
     config_bad("[etcd]\nendpoints = a:1\nexport = plain:/svc, endpoints:/svc/\n",
-               "t.conf:3: [etcd] export: /svc and /svc/: each form needs keys of its own");
+               "t.conf:3: [etcd] export: /svc and /svc/ overlap; use a separate key prefix for each export");
     config_bad("[etcd]\nendpoints = a:1\nexport = plain:/svc/eu, endpoints:/svc\n",
-               "t.conf:3: [etcd] export: /svc/eu and /svc: each form needs keys of its own");
-    config_bad(HERE ETCD "export = plain:/rollcall\n",
-               "t.conf:7: [etcd] export: the keys below prefix are the cluster's own");
-    config_bad(HERE ETCD "export = plain:/rollcall/nodes\n",
-               "t.conf:7: [etcd] export: the keys below prefix are the cluster's own");
+               "t.conf:3: [etcd] export: /svc/eu and /svc overlap; use a separate key prefix for each export");
+    config_bad(
+        HERE ETCD "export = plain:/rollcall\n",
+        "t.conf:7: [etcd] export: cannot export below [etcd] prefix, which is reserved for the cluster's own keys");
+    config_bad(
+        HERE ETCD "export = plain:/rollcall/nodes\n",
+        "t.conf:7: [etcd] export: cannot export below [etcd] prefix, which is reserved for the cluster's own keys");
 }
 
 static void etcd_options_match_the_specification(void **state)

@@ -73,12 +73,13 @@ static void test_plain_keys(void **state)
     assert_string_equal(said("plain", "/svc", "/svc/web/a/b", "[2001:db8::5]:80"), "web/a-b 2001:db8::5 80 w1 p0");
     assert_string_equal(said("plain", "/svc", "/svc/web/-", "2001:db8::5"),
                         "web/2001-db8-0-0-0-0-0-5-0 2001:db8::5 0 w1 p0");
-    assert_string_equal(said("plain", "/svc", "/svc/web/a", ""), "host:port is expected, as 10.0.0.5:8080");
+    assert_string_equal(said("plain", "/svc", "/svc/web/a", ""),
+                        "invalid value: expected host:port, such as 10.0.0.5:8080");
     assert_string_equal(said("plain", "/svc", "/svc/we b/a", "10.0.0.5:8080"),
-                        "service \"we b\": a name is 1 to 62 letters, digits, '-' and '_', beginning and ending with a "
-                        "letter or digit");
+                        "invalid service \"we b\": expected 1 to 62 letters, digits, '-' and '_', beginning and ending "
+                        "with a letter or digit");
     assert_string_equal(said("plain", "/svc", "/svc/web/a", "10.0.0.5:x"),
-                        "port \"x\": a number from 0 to 65535 is expected");
+                        "invalid port \"x\": expected a number from 0 to 65535");
 }
 
 /* Nobody asked for them, but what stands between may send anything. */
@@ -87,8 +88,9 @@ static void test_keys_of_others(void **state)
     (void)state;
     static const char *const keys[] = {"", "/", "/svc", "/svd/web/a"};
     for (size_t i = 0; i < sizeof(keys) / sizeof(keys[0]); i++)
-        assert_string_equal(said("plain", "/svc", keys[i], "10.0.0.5:1"), "nobody: it is another name");
-    assert_string_equal(said("plain", "=web", "we", "10.0.0.5:1"), "nobody: it is another name");
+        assert_string_equal(said("plain", "/svc", keys[i], "10.0.0.5:1"),
+                            "nobody: the key is outside the import source");
+    assert_string_equal(said("plain", "=web", "we", "10.0.0.5:1"), "nobody: the key is outside the import source");
 }
 
 static void test_names_as_keys(void **state)
@@ -97,7 +99,8 @@ static void test_names_as_keys(void **state)
     const char *names = "=user_service|web";
     assert_string_equal(said("plain", names, "user_service", "10.0.0.5:1"), "user_service/10-0-0-5-1 10.0.0.5 1 w1 p0");
     assert_string_equal(said("plain", names, "user_service/a", "10.0.0.5:1"), "user_service/a 10.0.0.5 1 w1 p0");
-    assert_string_equal(said("plain", names, "user_service-2", "10.0.0.5:1"), "nobody: it is another name");
+    assert_string_equal(said("plain", names, "user_service-2", "10.0.0.5:1"),
+                        "nobody: the key is outside the import source");
 }
 
 static void test_skydns_keys(void **state)
@@ -111,15 +114,16 @@ static void test_skydns_keys(void **state)
         said("skydns", "/skydns/", "/skydns/local/service/web", "{\"host\":\"10.0.0.5\",\"text\":\"hi\"}"),
         "web/10-0-0-5-0 10.0.0.5 0 w1 p0 text=hi");
     assert_string_equal(said("skydns", "/skydns", key, "{\"text\":\"heritage=external-dns\"}"),
-                        "nobody: it has no host");
-    assert_string_equal(said("skydns", "/skydns", key, "10.0.0.5"), "\"10.0.0.5\": a JSON object is expected");
+                        "nobody: the SkyDNS record has no \"host\"");
+    assert_string_equal(said("skydns", "/skydns", key, "10.0.0.5"),
+                        "invalid value \"10.0.0.5\": expected a JSON object");
     assert_string_equal(said("skydns", "/skydns", key, "{\"host\":\"10.0.0.5\",\"port\":\"http\"}"),
-                        "port \"http\": a number from 0 to 65535 is expected");
+                        "invalid port \"http\": expected a number from 0 to 65535");
     assert_string_equal(said("skydns", "/skydns", key, "{\"host\":\"10.0.0.5\",\"port\":80.5}"),
-                        "port \"80.5\": a number from 0 to 65535 is expected");
+                        "invalid port \"80.5\": expected a number from 0 to 65535");
     assert_string_equal(said("skydns", "/skydns", key, "{\"host\":{\"ip\":\"10.0.0.5\"}}"),
-                        "address \"{\"ip\": \"10.0.0.5\"}\": an IPv4 address, an IPv6 address, both as v4,v6, or the "
-                        "name of a host is expected");
+                        "invalid address \"{\"ip\": \"10.0.0.5\"}\": expected an IPv4 address, an IPv6 address, both "
+                        "as v4,v6, or a host name");
 }
 
 static void test_endpoints(void **state)
@@ -132,7 +136,7 @@ static void test_endpoints(void **state)
                              "{\"Addr\":\"10.0.0.5:8080\",\"Metadata\":{\"zone\":\"eu\",\"n\":7,\"x\":[]}}"),
                         "web/10-0-0-5-8080 10.0.0.5 8080 w1 p0 zone=eu n=7");
     assert_string_equal(said("endpoints", "/services", key, "{}"),
-                        "\"Addr\" is expected, as {\"Addr\": \"10.0.0.5:8080\"}");
+                        "missing \"Addr\": expected a value such as {\"Addr\": \"10.0.0.5:8080\"}");
 }
 
 /* ── what becomes of it ── */
@@ -295,17 +299,17 @@ static void test_bad_value_is_told_once(void **state)
     start("plain", "/svc");
     put("/svc/web/a", "10.0.0.1:80");
     put("/svc/web/a", "10.0.0.1:x");
-    assert_story("+web/a=10.0.0.1, -web/a, /svc/web/a: port \"x\": a number from 0 to 65535 is expected");
+    assert_story("+web/a=10.0.0.1, -web/a, /svc/web/a: invalid port \"x\": expected a number from 0 to 65535");
     put("/svc/web/a", "10.0.0.1:x");
     put("/svc/web/a", "10.0.0.2:y"); /* as with a time in it */
     assert_story("");
     put("/svc/web/a", "10.0.0:80");
-    assert_story("/svc/web/a: address \"10.0.0\": an IPv4 address, an IPv6 address, both as v4,v6, or the name of a "
-                 "host is expected");
+    assert_story("/svc/web/a: invalid address \"10.0.0\": expected an IPv4 address, an IPv6 address, both as v4,v6, or "
+                 "a host name");
     put("/svc/web/a", "10.0.0.1:80");
     assert_story("+web/a=10.0.0.1");
     put("/svc/web/a", "10.0.0.2:y");
-    assert_story("-web/a, /svc/web/a: port \"y\": a number from 0 to 65535 is expected");
+    assert_story("-web/a, /svc/web/a: invalid port \"y\": expected a number from 0 to 65535");
 }
 
 static void test_second_key_of_an_instance_waits(void **state)
@@ -314,8 +318,8 @@ static void test_second_key_of_an_instance_waits(void **state)
     start("plain", "/svc");
     put("/svc/web/a-1", "10.0.0.1:80");
     put("/svc/WEB/A_1", "10.0.0.2:80");
-    assert_story(
-        "+web/a-1=10.0.0.1, /svc/WEB/A_1: instance \"A-1\" of service \"WEB\" is what the key /svc/web/a-1 says");
+    assert_story("+web/a-1=10.0.0.1, /svc/WEB/A_1: instance \"A-1\" of service \"WEB\" is already imported from the "
+                 "key /svc/web/a-1");
     put("/svc/web/a-1", NULL);
     run(2000);
     assert_story("-web/a-1, +WEB/A-1=10.0.0.2");

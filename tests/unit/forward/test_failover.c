@@ -94,7 +94,7 @@ static void the_first_cluster_that_has_somebody_answers(void **state)
     upstreams_run(&u, 100);
     upstreams_expect(&u, "0 a\n20 b\n40 Web.service.local NOERROR\n");
     expect_reply("Web.service.local.\t5\tIN\tA\t10.0.0.1");
-    expect_reply("nobody here: answered by dc3.service.local");
+    expect_reply("no local instance: failover to dc3.service.local");
     assert_int_equal(wire_get16(u.reply + 2), DNS_QR | DNS_AA | DNS_RD | DNS_RA);
     assert_int_equal(wire_get16(u.reply), 0x1234);
     assert_true(ask("web.service.local") > 0); /* both are known now */
@@ -112,7 +112,7 @@ static void a_cluster_with_somebody_answers_for_all_types(void **state)
     ask("web.service.local");
     upstreams_run(&u, 100);
     upstreams_expect(&u, "0 a\n20 own\n20 web.service.local NOERROR\n"); /* and not NXDOMAIN, which is for all types */
-    expect_reply("nobody here: answered by dc2.service.local");
+    expect_reply("no local instance: failover to dc2.service.local");
 }
 
 static void a_cluster_that_says_it_has_nobody_is_passed_over(void **state)
@@ -124,7 +124,7 @@ static void a_cluster_that_says_it_has_nobody_is_passed_over(void **state)
     ask("web.service.local");
     upstreams_run(&u, 100);
     upstreams_expect(&u, "0 a\n20 b\n40 own\n40 web.service.local NOERROR\n");
-    expect_reply("nobody there either: dc2.service.local dc3.service.local)");
+    expect_reply("failover found no instance in: dc2.service.local dc3.service.local)");
 }
 
 /* They are asked with EDNS all the same: its reason is needed. */
@@ -251,7 +251,7 @@ static void an_old_answer_is_nobodys(void **state)
     for (int i = 0; i < 2; i++) { /* the second one finds it in the cache */
         ask("web.service.local");
         upstreams_run(&u, 100);
-        expect_reply("answered by dc3.service.local");
+        expect_reply("no local instance: failover to dc3.service.local");
     }
     u.elsewhere = NULL;
     assert_true(ask("web.dc2.service.local") > 0);
@@ -264,12 +264,12 @@ static void if_nobody_has_anybody_the_answer_is_our_own(void **state)
     u.servers[0].is_closed = u.servers[1].is_silent = true;
     assert_int_equal(ask("web.service.local"), 0);
     upstreams_run(&u, 3000);
-    expect_reply("nobody there either: dc2.service.local (no answer) dc3.service.local (no answer)");
+    expect_reply("failover found no instance in: dc2.service.local (no response) dc3.service.local (no response)");
     assert_int_equal(wire_get16(u.reply + 2), DNS_QR | DNS_AA | DNS_RD | DNS_RA | DNS_NXDOMAIN);
     assert_int_equal(u.n_replies, 1);
     buf_reset(&u.log);
     assert_true(ask("web.service.local") > 0); /* at once, though others are asked whether they are back */
-    expect_reply("nobody there either: dc2.service.local (no answer) dc3.service.local (no answer)");
+    expect_reply("failover found no instance in: dc2.service.local (no response) dc3.service.local (no response)");
     assert_non_null(strstr(buf_cstr(&u.log), "own"));
 }
 
@@ -288,7 +288,7 @@ static void a_cluster_without_tcp_is_there_for_all_others(void **state)
         upstreams_run(&u, 100);
         ask(service);
         upstreams_run(&u, 10);
-        expect_reply("answered by dc2.service.local");
+        expect_reply("no local instance: failover to dc2.service.local");
     }
     u.servers[0].is_silent = true; /* the firewall drops it */
     for (int i = 0; i < 4; i++) {
@@ -299,7 +299,7 @@ static void a_cluster_without_tcp_is_there_for_all_others(void **state)
     u.servers[0].is_silent = false;
     ask("udp.service.local");
     upstreams_run(&u, 10);
-    expect_reply("answered by dc2.service.local");
+    expect_reply("no local instance: failover to dc2.service.local");
 }
 
 /* ── turns ── */

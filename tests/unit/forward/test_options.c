@@ -48,37 +48,39 @@ static void upstreams_are_addresses_hosts_or_files(void **state)
     assert_memory_equal(forward_config(c)->domains[0].domain.wire, "\4corp\7example", 14);
     assert_int_equal(forward_config(c)->domains[1].n_upstreams, 0);
     config_free(c);
-    config_bad(
-        "[forward]\nupstreams = 192.0.2\n",
-        "t.conf:2: [forward] upstreams: \"192.0.2\" should be an address or a host, as 192.0.2.53, 192.0.2.53:5353, "
-        "[2001:db8::53]:5353 or dns.example.com, or the path of a file like /etc/resolv.conf");
-    config_bad("[forward]\nallow =\n",
-               "t.conf:2: [forward] allow: somebody must be allowed, as local; to forward nothing set upstreams = no");
+    config_bad("[forward]\nupstreams = 192.0.2\n",
+               "t.conf:2: [forward] upstreams: invalid upstream \"192.0.2\": expected an address or host (192.0.2.53, "
+               "192.0.2.53:5353, [2001:db8::53]:5353, dns.example.com) or a file such as /etc/resolv.conf");
+    config_bad("[forward]\nallow =\n", "t.conf:2: [forward] allow: at least one network is required, such as local; to "
+                                       "disable forwarding, set upstreams = no");
 }
 
 static void a_domain_is_forwarded_by_one_section_and_is_not_ours(void **state)
 {
-    config_bad("[forward corp.example]\n", "t.conf:1: a domain needs upstreams, as upstreams = 10.0.0.1");
+    config_bad("[forward corp.example]\n",
+               "t.conf:1: a forwarded domain requires upstreams, such as upstreams = 10.0.0.1");
     config_bad("[forward corp.example]\nupstreams = 10.0.0.1\ntries = 2\n",
-               "t.conf:3: [forward corp.example] tries: holds for all domains: it belongs into [forward]");
+               "t.conf:3: [forward corp.example] tries: applies to all forwarded domains; move it to [forward]");
     config_bad("[forward a.example]\nupstreams = 10.0.0.1\n[forward A.example.]\nupstreams = 10.0.0.1\n",
-               "t.conf:3: this domain has a section already");
+               "t.conf:3: duplicate [forward] section for this domain");
     config_bad("[forward Service.local]\nupstreams = 10.0.0.1\n",
-               "t.conf:1: service.local. is answered here; only a domain below it can be another cluster's");
-    static const char one_domain[] = "t.conf:1: a domain is expected, as [forward corp.example]: all names below it "
-                                     "are meant. Names of addresses are below 168.192.in-addr.arpa, and the like";
+               "t.conf:1: cannot forward service.local., which this server serves; only a subdomain can be forwarded "
+               "to another cluster");
+    static const char one_domain[] = "t.conf:1: expected a domain, such as [forward corp.example], which includes its "
+                                     "subdomains; for reverse lookups, use a zone such as 168.192.in-addr.arpa";
     config_bad("[forward *.corp.lan]\nupstreams = 10.0.0.1\n", one_domain);
     config_bad("[forward 192.168.0.0/16]\nupstreams = 10.0.0.1\n", one_domain);
-    config_bad("[forward]\nupstreams = none\n",
-               "t.conf:2: [forward] upstreams: \"none\": servers are expected, or no: then nothing is forwarded");
-    config_bad("[forward a..b]\n", "t.conf:1: name 'a..b': there is an empty label");
+    config_bad("[forward]\nupstreams = none\n", "t.conf:2: [forward] upstreams: invalid value \"none\": expected "
+                                                "upstream servers, or no to disable forwarding");
+    config_bad("[forward a..b]\n", "t.conf:1: invalid name 'a..b': empty label");
     config_free(config_good("[forward local]\nupstreams = 10.0.0.1\n"));
 }
 
 static void clusters_have_sections_and_services_name_them(void **state)
 {
 #define DC(n) "[forward dc" #n ".service.local]\nupstreams = 10." #n ".0.53\n"
-    static const char why[] = "each of these needs a section inside a domain of [dns], as [forward dc2.service.local]";
+    static const char why[] = "each failover cluster must be a subdomain of a [dns] domain and have a section, such as "
+                              "[forward dc2.service.local]";
     char text[256];
     struct config *c = config_good(DC(2) "remote_domain = Service.local\n" DC(
         3) "[dns]\nfailover = DC3.service.local, dc2.service.local.\n"
@@ -95,11 +97,12 @@ static void clusters_have_sections_and_services_name_them(void **state)
     snprintf(text, sizeof(text), "t.conf:4: [service web] failover: %s", why);
     config_bad("[forward corp.example]\nupstreams = 10.0.0.1\n[service web]\nfailover = corp.example\n", text);
     config_bad("[service web]\nfailover = a,b,c,d,e\n",
-               "t.conf:2: [service web] failover: too many: at most 4 clusters are asked");
-    config_bad("[forward]\nremote_domain = service.local\n",
-               "t.conf:2: [forward] remote_domain: belongs into a section like [forward dc2.service.local]");
-    config_bad(DC(2) "remote_domain = .\n",
-               "t.conf:3: [forward dc2.service.local] remote_domain: \".\" should be a domain, as service.local");
+               "t.conf:2: [service web] failover: too many failover clusters: at most 4");
+    config_bad(
+        "[forward]\nremote_domain = service.local\n",
+        "t.conf:2: [forward] remote_domain: only valid in a per-domain section, such as [forward dc2.service.local]");
+    config_bad(DC(2) "remote_domain = .\n", "t.conf:3: [forward dc2.service.local] remote_domain: invalid domain "
+                                            "\".\": expected a name such as service.local");
 #undef DC
 }
 

@@ -53,7 +53,7 @@ static void silence_is_a_timeout(void **state)
 static void an_empty_answer_is_no_health(void **state)
 {
     struct fixture *f = *state;
-    bench_expect(&f->bench, spec, CHECK_CRITICAL, "not one message as answer");
+    bench_expect(&f->bench, spec, CHECK_CRITICAL, "expected exactly one gRPC response message");
 }
 
 struct guest { /* says one thing to who connects */
@@ -92,7 +92,7 @@ static void expect_of_guest(struct fixture *f, const char *words, size_t n, cons
 static void a_web_server_is_told_apart(void **state)
 {
     static const char words[] = "HTTP/1.1 400 Bad Request\r\nConnection: close\r\n\r\n";
-    expect_of_guest(*state, words, sizeof(words) - 1, "it does not speak HTTP/2");
+    expect_of_guest(*state, words, sizeof(words) - 1, "the server does not support HTTP/2");
 }
 
 /* SETTINGS and GOAWAY in one piece, as from a server that is ending when it is asked. */
@@ -100,7 +100,7 @@ static void a_greeting_may_be_a_goodbye(void **state)
 {
     static const char words[] = "\0\0\0\4\0\0\0\0\0"
                                 "\0\0\10\7\0\0\0\0\0\0\0\0\0\0\0\0\0";
-    expect_of_guest(*state, words, sizeof(words) - 1, "the server is about to end");
+    expect_of_guest(*state, words, sizeof(words) - 1, "the gRPC server is shutting down");
 }
 
 /* Our own lack of descriptors must not take an instance out of service. */
@@ -108,7 +108,8 @@ static void no_descriptors_is_no_result(void **state)
 {
     struct fixture *f = *state;
     struct rlimit files, none;
-    bench_expect(&f->bench, spec, CHECK_CRITICAL, "not one message as answer"); /* what is opened once is open */
+    bench_expect(&f->bench, spec, CHECK_CRITICAL,
+                 "expected exactly one gRPC response message"); /* what is opened once is open */
     assert_int_equal(getrlimit(RLIMIT_NOFILE, &files), 0);
     none = (struct rlimit){.rlim_cur = 0, .rlim_max = files.rlim_max};
     assert_int_equal(setrlimit(RLIMIT_NOFILE, &none), 0);

@@ -120,7 +120,7 @@ static void http_broken_answers(void **state)
 {
     struct fixture *f = *state;
     bench_expect(&f->bench, http("/reset"), CHECK_CRITICAL, "connection reset by peer");
-    bench_expect(&f->bench, http("/empty"), CHECK_CRITICAL, "connection closed without an answer");
+    bench_expect(&f->bench, http("/empty"), CHECK_CRITICAL, "connection closed without a response");
     bench_expect(&f->bench, http("/half"), CHECK_CRITICAL, "transfer closed with 198 bytes remaining to read");
     bench_expect(&f->bench, http("/noise"), CHECK_CRITICAL, "Received HTTP/0.9 when not allowed");
 }

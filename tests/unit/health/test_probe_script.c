@@ -344,7 +344,7 @@ static void wrong_sections_are_named(void **state)
     struct err e;
     const struct config_script s = {.name = "disk", .command = (char[]){"/bin/df"}, .user = (char[]){"no-such-user"}};
     assert_int_equal(prober_set_scripts(f->bench.prober, &s, 1, &e), ERR_BADARG);
-    assert_string_equal(e.text, "[script disk] user: there is no user \"no-such-user\"");
+    assert_string_equal(e.text, "[script disk] user: unknown user \"no-such-user\"");
 }
 
 static void user_is_changed_for_good(void **state)

@@ -156,7 +156,7 @@ static void a_region_is_consuls_locality(void **state)
         http_ask(&w, REGISTER, "{\"Name\":\"web\",\"ID\":\"w\",\"Port\":80,\"Locality\":{\"Region\":\"\"}}"), 200);
     assert_null(attribute_text(only(&w, "web")->desc, ATTRIBUTE_REGION));
     assert_int_equal(http_ask(&w, REGISTER, "{\"Name\":\"web\",\"ID\":\"w\",\"Port\":80,\"Locality\":\"EU\"}"), 400);
-    has(&w, "Locality: {\"region\": \"NAME\"} is expected");
+    has(&w, "Locality: expected {\"region\": \"NAME\"}");
     http_world_fini(&w);
 }
 

@@ -101,14 +101,14 @@ static void wrong_lines_are_named(void **state)
     static const struct {
         const char *text, *why;
     } rows[] = {
-        {"a 12345678\n", "f:1: NAME TOKEN"},
-        {"\na 1234567 read=*\n", "f:2: a token has 8 to 255"},
-        {"a 12345678 reads=*\n", "f:1: read=SERVICES or write=SERVICES is expected: \"reads=*\""},
-        {"a 12345678 read=a*b\n", "f:1: a service, or its beginning and '*', is expected: \"a*b\""},
-        {"a 12345678 read=\n", "f:1: a service, or"},
-        {"a 12345678 read=*\nb 12345678 read=*\n", "f:2: this token is there already, of: \"a\""},
-        {"a 12345678 read=* write=* read=x more\n", "f:1: NAME TOKEN"},
-        {"# nothing\n", "f: there is no token in it"},
+        {"a 12345678\n", "f:1: expected NAME TOKEN"},
+        {"\na 1234567 read=*\n", "f:2: a token must have 8 to 255"},
+        {"a 12345678 reads=*\n", "f:1: expected read=SERVICES or write=SERVICES: \"reads=*\""},
+        {"a 12345678 read=a*b\n", "f:1: expected a service name, or a prefix followed by '*': \"a*b\""},
+        {"a 12345678 read=\n", "f:1: expected a service name, or"},
+        {"a 12345678 read=*\nb 12345678 read=*\n", "f:2: duplicate token, already used by: \"a\""},
+        {"a 12345678 read=* write=* read=x more\n", "f:1: expected NAME TOKEN"},
+        {"# nothing\n", "f: the token file contains no tokens"},
     };
     for (size_t i = 0; i < COUNT(rows); i++) {
         struct http_tokens *t;

@@ -156,17 +156,18 @@ static void failures_say_what_they_are(void **state)
 {
     expect(*state, "/error", GRPC_UNAVAILABLE, "out of A");
     expect(*state, "/http", GRPC_UNAVAILABLE, "HTTP 502");
-    expect(*state, "/plain", GRPC_INTERNAL, "no grpc-status: not a server of gRPC");
-    expect(*state, "/packed", GRPC_INTERNAL, "not one message as answer");
-    expect(*state, "/two", GRPC_INTERNAL, "not one message as answer");
+    expect(*state, "/plain", GRPC_INTERNAL, "missing grpc-status: not a gRPC server");
+    expect(*state, "/packed", GRPC_INTERNAL, "expected exactly one gRPC response message");
+    expect(*state, "/two", GRPC_INTERNAL, "expected exactly one gRPC response message");
     expect(*state, "/echo", GRPC_OK, "hello"); /* the connection has not suffered */
 }
 
 static void an_answer_without_end_is_cut(void **state)
 {
-    expect(*state, "/endless", GRPC_RESOURCE_EXHAUSTED, "the answer is too large");
+    expect(*state, "/endless", GRPC_RESOURCE_EXHAUSTED, "the gRPC response is too large");
     expect(*state, "/echo", GRPC_OK, "hello");
-    expect(*state, "/endless", GRPC_RESOURCE_EXHAUSTED, "the answer is too large"); /* what was held is given back */
+    expect(*state, "/endless", GRPC_RESOURCE_EXHAUSTED,
+           "the gRPC response is too large"); /* what was held is given back */
 }
 
 static void a_refused_call_was_not_processed(void **state)
@@ -273,7 +274,7 @@ static void who_cannot_be_reached_is_closed(void **state)
     grpc_target_stop(f->target, true);
     assert_int_equal(begin(f, "127.0.0.1", port, 200), 0); /* the kernel connects, nobody speaks */
     run_until(f, &f->is_closed);
-    assert_string_equal(f->why, "no answer in time");
+    assert_string_equal(f->why, "request timed out");
     grpc_target_stop(f->target, false);
 }
 

@@ -165,7 +165,7 @@ static void who_is_freed_gives_up(void **state)
     notifier_free(n);
     assert_int_equal(e.n, 1);
     assert_int_equal(e.code, ERR_IO);
-    assert_non_null(strstr(e.why, "given up"));
+    assert_non_null(strstr(e.why, "delivery canceled"));
 }
 
 /* Whatever allocation fails: no leak, and one end of each message. */

@@ -68,19 +68,22 @@ static void notifiers_have_what_their_type_needs(void **state)
         int line;
         const char *keys, *message;
     } cases[] = {
-        {1, "group_wait = 1s", "[notify x] type: it must be given: mail, webhook, exec or syslog"},
-        {1, "type = mail", "[notify x] to: mail needs somebody who gets it, as ops@example.com"},
-        {1, "type = webhook", "[notify x] url: a webhook needs its address, as https://hooks.example.com/rollcall"},
-        {1, "type = exec", "[notify x] command: exec needs a program, as /usr/local/bin/page-somebody"},
+        {1, "group_wait = 1s", "[notify x] type: missing notifier type: expected mail, webhook, exec or syslog"},
+        {1, "type = mail", "[notify x] to: type = mail requires a recipient, such as ops@example.com"},
+        {1, "type = webhook",
+         "[notify x] url: type = webhook requires a URL, such as https://hooks.example.com/rollcall"},
+        {1, "type = exec", "[notify x] command: type = exec requires a program, such as /usr/local/bin/page-oncall"},
         {4, "type = mail\nto = root\nserver = /a",
-         "[notify x] server: of mail it is a host, as smtp.example.com:587, and of syslog a socket, as /dev/log"},
+         "[notify x] server: expected a host for type = mail (smtp.example.com:587) or a socket for type = syslog "
+         "(/dev/log)"},
         {5, "type = mail\nto = root\nserver = a\ncommand = /c",
-         "[notify x] command: server is there, too; which of them takes the mail?"},
-        {4, "type = webhook\nurl = http://a\nuser = a",
-         "[notify x] user: it needs its password, or better password_file"},
-        {3, "type = exec\nto = root\ncommand = /c", "[notify x] to: it belongs to type = mail"},
-        {3, "type = syslog\npassword_file = /p\npassword = p", "[notify x] password_file: password is there, too"},
-        {3, "type = syslog\nsecret_file = /p\nsecret = p", "[notify x] secret_file: secret is there, too"},
+         "[notify x] command: cannot be combined with the server option; remove one of them"},
+        {4, "type = webhook\nurl = http://a\nuser = a", "[notify x] user: requires password or password_file"},
+        {3, "type = exec\nto = root\ncommand = /c", "[notify x] to: only valid with type = mail"},
+        {3, "type = syslog\npassword_file = /p\npassword = p",
+         "[notify x] password_file: cannot be combined with the password option"},
+        {3, "type = syslog\nsecret_file = /p\nsecret = p",
+         "[notify x] secret_file: cannot be combined with the secret option"},
     };
     char text[200], message[200];
     for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {

@@ -137,11 +137,11 @@ static void summary_of_the_registry(void **state)
         .kind = NOTICE_DEGRADED, .severity = SEVERITY_CRITICAL, .subject = "store", .why = "disk full"};
     struct notify_message m = message(&store, 1);
     m.n_services = 0;
-    assert_summary(&m, "registry: store in trouble");
+    assert_summary(&m, "registry: store degraded");
     store.subject = "node \xc3\xa4\r\nBcc: x@y";
-    assert_summary(&m, "registry: node ????Bcc: x@y in trouble");
+    assert_summary(&m, "registry: node ????Bcc: x@y degraded");
     notify_text(&m, NOTIFY_LISTED, &out);
-    assert_non_null(strstr(buf_cstr(&out), "\nMore: rollcall status\n"));
+    assert_non_null(strstr(buf_cstr(&out), "\nDetails: rollcall status\n"));
 }
 
 /* ── the text ── */
@@ -155,17 +155,13 @@ static void text_for_an_operator(void **state)
     struct notify_message m = message(some, 2);
     m.n_by_kind[NOTICE_CRITICAL] = 3;
     notify_text(&m, NOTIFY_LISTED, &out);
-    assert_out("web: 3 of 5 instances critical\n"
-               "\n"
+    assert_out("web: 3 of 5 instances critical\n\n"
                "Dec 19 03:00:02  web: web-3 at 10.0.0.5:8080 has failed: HTTP 503, expected 200\n"
                "Dec 19 03:00:01  web: web-2 at [2001:db8::5]:8080 has failed: connection refused\n"
-               "and 1 more: rollcall events\n"
-               "\n"
-               "3 of 5 instances of web are served.\n"
-               "\n"
-               "More: rollcall ls web\n"
-               "Quiet while you work on it: rollcall silence web 2h\n"
-               "\n"
+               "and 1 more: rollcall events\n\n"
+               "3 of 5 instances of web are served.\n\n"
+               "Details: rollcall ls web\n"
+               "To silence these alerts: rollcall silence web 2h\n\n"
                "Sent by node-a on Dec 19 03:00:30. Times are UTC.\n");
     description_unref(d);
     description_unref(v6);
@@ -217,24 +213,20 @@ static void mail_to_the_byte(void **state)
     notify_mail(&m, &mail, &out);
     assert_out("Date: Sat, 19 Dec 2026 03:00:30 +0000\r\n"
                "From: rollcall <rollcall@example.com>\r\n"
-               "To: ops@example.com,\r\n root\r\n"
+               "To: ops@example.com,\r\n"
+               " root\r\n"
                "Subject: [rollcall] web: web-1 critical\r\n"
                "Message-ID: <00000000000004d2.ops@example.com>\r\n"
                "Auto-Submitted: auto-generated\r\n"
                "X-Auto-Response-Suppress: All\r\n"
                "MIME-Version: 1.0\r\n"
                "Content-Type: text/plain; charset=utf-8\r\n"
-               "Content-Transfer-Encoding: quoted-printable\r\n"
-               "\r\n"
-               "web: web-1 critical\r\n"
-               "\r\n"
-               "Dec 19 03:00:01  web: web-1 has failed: gr=C3=BC=C3=9Fe =3D 1 =20\r\n"
-               "\r\n"
-               "4 of 5 instances of web are served.\r\n"
-               "\r\n"
-               "More: rollcall ls web\r\n"
-               "Quiet while you work on it: rollcall silence web 2h\r\n"
-               "\r\n"
+               "Content-Transfer-Encoding: quoted-printable\r\n\r\n"
+               "web: web-1 critical\r\n\r\n"
+               "Dec 19 03:00:01  web: web-1 has failed: gr=C3=BC=C3=9Fe =3D 1 =20\r\n\r\n"
+               "4 of 5 instances of web are served.\r\n\r\n"
+               "Details: rollcall ls web\r\n"
+               "To silence these alerts: rollcall silence web 2h\r\n\r\n"
                "Sent by node-a on Dec 19 03:00:30. Times are UTC.\r\n");
 }
 

@@ -97,7 +97,7 @@ static void silences_are_listed(void **state)
                                 FIELD("$9\r\nremaining", ":21") FIELD("$4\r\nnote", "$0\r\n"));
     expect("SILENCE db-* 0\n", "+OK\r\n");
     expect_start("SILENCE\n", "*1\r\n");
-    expect_start("SILENCE web\n", "-BADARG for how long?");
+    expect_start("SILENCE web\n", "-BADARG missing duration; example:");
     expect_start("SILENCE web soon\n", "-BADARG argument 2 ");
     expect_start("SILENCE web 367d\n", "-BADARG argument 2 ");
     expect_start("SILENCE web/a 1h\n", "-BADARG ");
@@ -142,9 +142,9 @@ static void regions_are_listed_when_there_are_some(void **state)
     expect_has("LIST web\n", "$6\r\nregion\r\n$10\r\neu-west-1a\r\n"
                              "$16\r\nregion_addresses\r\n*4\r\n$6\r\noffice\r\n$11\r\n203.0.113.7\r\n"
                              "$2\r\nus\r\n$23\r\n203.0.113.8,2001:db8::8\r\n$5\r\nlease\r\n");
-    expect_start("REGISTER web 10.0.0.5 80 ID a REGION a/b\n", "-BADARG region \"a/b\": a name is 1 to 63 ");
+    expect_start("REGISTER web 10.0.0.5 80 ID a REGION a/b\n", "-BADARG invalid region \"a/b\": expected 1 to 63 ");
     expect_start("REGISTER web 10.0.0.5 80 ID a ADDR office\n",
-                 "-BADARG argument 6: ADDR lacks its value: ADDR region address");
+                 "-BADARG argument 6: ADDR requires a value: ADDR region address");
     expect_start("REGISTER web 10.0.0.5 80 ID a REGION b REGION c\n", "-BADARG argument 8: REGION is given twice");
 }
 
@@ -224,10 +224,9 @@ static void replies_keep_the_order_of_requests(void **state)
     expect("REGISTER web 10.0.0.5 80 ID a\nPING\nRENEW web a\nRENEW web b\nNOSUCH\nPING x\nPICK web\nDEREGISTER web "
            "a\nPICK web\n",
            "*3\r\n$1\r\na\r\n:30\r\n:1001\r\n+PONG\r\n:30\r\n-NOLEASE no instance \"b\" of service \"web\"; register "
-           "again\r\n"
-           "-BADARG unknown verb \"NOSUCH\"; HELP lists the "
-           "verbs\r\n$1\r\nx\r\n*3\r\n$8\r\n10.0.0.5\r\n:80\r\n$1\r\na\r\n:1\r\n"
-           "-UNAVAILABLE nobody has registered \"web\"\r\n");
+           "again\r\n-BADARG unknown command \"NOSUCH\"; HELP lists the "
+           "commands\r\n$1\r\nx\r\n*3\r\n$8\r\n10.0.0.5\r\n:80\r\n$1\r\na\r\n:1\r\n-UNAVAILABLE nobody has registered "
+           "\"web\"\r\n");
 }
 
 /* Each names the argument and what would be right. */
@@ -236,15 +235,17 @@ static void errors_say_what_would_be_right(void **state)
     static const struct {
         const char *say, *start;
     } cases[] = {
-        {"RENW web a\n", "-BADARG unknown verb \"RENW\"; did you mean RENEW?"},
-        {"REGSITER\n", "-BADARG unknown verb \"REGSITER\"; did you mean REGISTER?"},
-        {"RENEW web\n", "-BADARG RENEW does not take 1 argument: RENEW <service> <id>"},
-        {"RENEW web a b\n", "-BADARG RENEW does not take 3 arguments: RENEW <service> <id>"},
-        {"REGISTER web 10.0.0.5\n", "-BADARG REGISTER does not take 2 arguments: REGISTER <service> <address> <port>"},
-        {"REGISTER web 10.0.0.5 80 WIEGHT 3\n", "-BADARG argument 4: REGISTER has no \"WIEGHT\"; did you mean WEIGHT?"},
-        {"REGISTER web 10.0.0.5 80 bla\n", "-BADARG argument 4: \"bla\" should be ID, TTL, "},
-        {"REGISTER web 10.0.0.5 80 TTL\n", "-BADARG argument 4: TTL lacks its value: TTL duration"},
-        {"REGISTER web 10.0.0.5 80 META k\n", "-BADARG argument 4: META lacks its value: META k v"},
+        {"RENW web a\n", "-BADARG unknown command \"RENW\"; did you mean RENEW?"},
+        {"REGSITER\n", "-BADARG unknown command \"REGSITER\"; did you mean REGISTER?"},
+        {"RENEW web\n", "-BADARG RENEW does not take 1 argument; usage: RENEW <service> <id>"},
+        {"RENEW web a b\n", "-BADARG RENEW does not take 3 arguments; usage: RENEW <service> <id>"},
+        {"REGISTER web 10.0.0.5\n",
+         "-BADARG REGISTER does not take 2 arguments; usage: REGISTER <service> <address> <port>"},
+        {"REGISTER web 10.0.0.5 80 WIEGHT 3\n",
+         "-BADARG argument 4: unknown REGISTER option \"WIEGHT\"; did you mean WEIGHT?"},
+        {"REGISTER web 10.0.0.5 80 bla\n", "-BADARG argument 4: unknown REGISTER option \"bla\"; expected ID, TTL, "},
+        {"REGISTER web 10.0.0.5 80 TTL\n", "-BADARG argument 4: TTL requires a value: TTL duration"},
+        {"REGISTER web 10.0.0.5 80 META k\n", "-BADARG argument 4: META requires a value: META k v"},
         {"REGISTER web 10.0.0.5 80 TTL 5s TTL 6s\n", "-BADARG argument 6: TTL is given twice"},
         {"REGISTER web 10.0.0.5 80 TTL 5x\n", "-BADARG TTL \"5x\" must be a duration such as 500ms, 30s, 5m or 1h"},
         {"REGISTER web 10.0.0.5 80 TTL 500ms\n", "-BADARG TTL \"500ms\" must be 1s to "},
@@ -254,23 +255,23 @@ static void errors_say_what_would_be_right(void **state)
         {"REGISTER -web 10.0.0.5 80\n", "-BADARG "},
         {"REGISTER web 10.0.0.5 80 CHECK \"htp://:80/\"\n", "-BADARG "},
         {"DEREGISTER web a HOLDD 5s\n", "-BADARG argument 3 (\"HOLDD\") must be HOLD"},
-        {"DEREGISTER web a HOLD\n", "-BADARG argument 3: HOLD lacks its value"},
+        {"DEREGISTER web a HOLD\n", "-BADARG argument 3: HOLD requires a value"},
         {"DEREGISTER web a HOLD 5y\n", "-BADARG HOLD \"5y\" must be a duration of at most "},
         {"DRAIN web a ON\n", "-BADARG argument 3 (\"ON\") must be OFF"},
         {"REPORT web a PASSED\n", "-BADARG argument 3 (\"PASSED\") must be PASSING, WARNING or CRITICAL"},
         {"REPORT web a PASSING\n", "-NOLEASE "},
-        {"PICK web TAG\n", "-BADARG argument 2: TAG lacks its value"},
+        {"PICK web TAG\n", "-BADARG argument 2: TAG requires a value"},
         {"PICK web TAG a TAG b\n", "-BADARG argument 4: TAG is given twice"},
         {"PICK web NAME a\n", "-BADARG argument 2 (\"NAME\") must be TAG t or PORT name"},
         {"LIST we!b\n", "-BADARG "},
         {"LIST web SOON\n", "-BADARG argument 2 (\"SOON\") must be CONSISTENT"},
         {"WATCH we!b\n", "-BADARG "},
         {"WATCH web FORM 5\n", "-BADARG argument 2 (\"FORM\") must be FROM, followed by a revision"},
-        {"WATCH FROM x5\n", "-BADARG argument 2 (\"x5\") must be a revision"},
+        {"WATCH FROM x5\n", "-BADARG argument 2 (\"x5\") must be the revision"},
         {"WATCH FROM 99999999999999999999\n", "-BADARG argument 2"},
         {"SUBSCRIBE web we!b\n", "-BADARG argument 2: "},
-        {"INFO weather\n", "-BADARG INFO has no section \"weather\" here; it has "},
-        {"HELP weather\n", "-BADARG there is no verb \"weather\""},
+        {"INFO weather\n", "-BADARG unknown INFO section \"weather\"; available sections: "},
+        {"HELP weather\n", "-BADARG unknown command \"weather\""},
         {"SELECT 1\n", "-BADARG argument 1 (\"1\") must be 0"},
         {"CONFIG SET save x\n", "-BADARG only CONFIG GET"},
         {"CLIENT KILL x\n", "-BADARG argument 1 (\"KILL\") must be ID, "},
@@ -299,15 +300,14 @@ static void what_redis_clients_ask_is_answered(void **state)
            "*2\r\n$4\r\nsave\r\n$0\r\n\r\n*2\r\n$10\r\nappendonly\r\n$2\r\nno\r\n*0\r\n");
     expect("COMMAND INFO renew nosuch\n", "*2\r\n*6\r\n$5\r\nrenew\r\n:3\r\n*1\r\n+fast\r\n:0\r\n:0\r\n:0\r\n$-1\r\n");
     expect("COMMAND DOCS drain\n",
-           "*2\r\n$5\r\ndrain\r\n*6\r\n$7\r\nsummary\r\n$82\r\ntakes an instance out of the answers; "
-           "answers the seconds until it is safe to stop\r\n$5\r\nsince\r\n$5\r\n0.1.0\r\n"
-           "$5\r\ngroup\r\n$7\r\ngeneric\r\n");
+           "*2\r\n$5\r\ndrain\r\n*6\r\n$7\r\nsummary\r\n$84\r\nremoves an instance from DNS responses; returns the "
+           "seconds until it is safe to stop\r\n$5\r\nsince\r\n$5\r\n0.1.0\r\n$5\r\ngroup\r\n$7\r\ngeneric\r\n");
     expect_start("COMMAND COUNT\n", ":");
     expect_start("COMMAND\n", "*");
     expect_start("COMMAND LIST\n", "*");
     expect_start("HELP\n", "*");
-    expect("HELP renew\n", "*2\r\n$20\r\nRENEW <service> <id>\r\n$66\r\n"
-                           "    renews a lease; answers its seconds, -NOLEASE if there is none\r\n");
+    expect("HELP renew\n", "*2\r\n$20\r\nRENEW <service> <id>\r\n$98\r\n    renews a lease; returns its duration in "
+                           "seconds, or -NOLEASE if the instance is not registered\r\n");
 }
 
 static void hello_chooses_the_protocol(void **state)
@@ -325,10 +325,10 @@ static void hello_chooses_the_protocol(void **state)
 
 static void a_password_is_wanted(void **state)
 {
-    expect_start("RENEW web a\n", "-NOAUTH this server wants a password");
+    expect_start("RENEW web a\n", "-NOAUTH authentication required: send");
     expect_start("PING\n", "-NOAUTH ");
     expect_start("HELLO 3\n", "-NOAUTH ");
-    expect_start("AUTH sesam\n", "-NOAUTH the password is wrong");
+    expect_start("AUTH sesam\n", "-NOAUTH invalid password or user");
     expect_start("AUTH sesamee\n", "-NOAUTH ");
     expect_start("AUTH \"\"\n", "-NOAUTH ");
     expect_start("AUTH root sesame\n", "-NOAUTH ");
@@ -362,7 +362,7 @@ static void quit_and_noise_end_the_connection(void **state)
     expect_start("Host: localhost\n", "-BADARG this port speaks");
     assert_true(w.is_closed);
     protocol_reconnect(&w);
-    expect_start("*1\r\n:4\r\n", "-BADARG framing: byte 0x3a");
+    expect_start("*1\r\n:4\r\n", "-BADARG framing: unexpected byte 0x3a");
     assert_true(w.is_closed);
     protocol_reconnect(&w);
     expect("LIST\n", "*0\r\n");

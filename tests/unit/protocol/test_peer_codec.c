@@ -86,7 +86,7 @@ static void tokens_introduce(void **state)
     assert_int_equal(a.refused.code, ERR_NOAUTH);
     a = introduce("c", OURS);
     assert_int_equal(a.refused.code, ERR_UNAVAILABLE);
-    assert_string_equal(a.refused.text, "there is no node \"c\" that this one knows of");
+    assert_string_equal(a.refused.text, "unknown cluster node \"c\"");
     a = introduce("b", OURS);
     assert_int_equal(a.refused.code, 0);
     assert_true(a.is_token);
@@ -96,14 +96,14 @@ static void tokens_introduce(void **state)
 static void a_stranger_passes_nothing_and_a_node_does_nothing_else(void **state)
 {
     assert_string_equal(protocol_say(&w, "PASS 7 RENEW web a\n"),
-                        "-NOAUTH only nodes of the cluster pass requests on: NODE <name> "
-                        "<token>\r\n");
+                        "-NOAUTH PASS is reserved for cluster nodes authenticated with NODE <name> <token>\r\n");
     (void)introduce("b", OURS);
     assert_string_equal(protocol_say(&w, "REGISTER web 10.0.0.1 80\n"),
-                        "-NOAUTH a node of the cluster may only PASS requests on\r\n");
-    assert_string_equal(protocol_say(&w, "LIST\n"), "-NOAUTH a node of the cluster may only PASS requests on\r\n");
+                        "-NOAUTH only PASS is allowed on a connection between cluster nodes\r\n");
+    assert_string_equal(protocol_say(&w, "LIST\n"),
+                        "-NOAUTH only PASS is allowed on a connection between cluster nodes\r\n");
     w.server.cluster = NULL;
-    assert_string_equal(protocol_say(&w, "NODE b " OURS "\n"), "-BADARG this server is no node of a cluster\r\n");
+    assert_string_equal(protocol_say(&w, "NODE b " OURS "\n"), "-BADARG this server is not part of a cluster\r\n");
 }
 
 static void renewals_and_reports_are_answered_by_number(void **state)
@@ -127,7 +127,7 @@ static void wrong_requests_are_answered_by_number_too(void **state)
 {
     (void)introduce("b", OURS);
     assert_string_equal(protocol_say(&w, "PASS 7 DEREGISTER web a\n"),
-                        "*2\r\n:7\r\n-BADARG only RENEW and REPORT are passed on\r\n");
+                        "*2\r\n:7\r\n-BADARG only RENEW and REPORT can be proxied with PASS\r\n");
     assert_string_equal(protocol_say(&w, "PASS 7 REPORT web a BAD\n"),
                         "*2\r\n:7\r\n-BADARG argument 3 (\"BAD\") must be PASSING, WARNING or CRITICAL\r\n");
     assert_string_equal(protocol_say(&w, "PASS 16777216 RENEW web a\n"),

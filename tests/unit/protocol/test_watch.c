@@ -107,7 +107,7 @@ static void resp3_pushes(void **state)
 {
     (void)protocol_say(&w, "HELLO 3\n");
     expect("WATCH\n", "+OK\r\n>2\r\n$4\r\nlive\r\n:1000\r\n");
-    expect("SUBSCRIBE web\n", "-BADARG this connection has a WATCH: subscribe on another one\r\n");
+    expect("SUBSCRIBE web\n", "-BADARG cannot subscribe while WATCH is active; use another connection\r\n");
     assert_non_null(strstr(protocol_say(&w, "RESET\nHELLO 3\n"), "+RESET"));
     expect("SUBSCRIBE web\n", ">3\r\n$9\r\nsubscribe\r\n$3\r\nweb\r\n:1\r\n");
     expect("PING\n", "+PONG\r\n");
@@ -129,7 +129,8 @@ static void messages_as_redis_has_them(void **state)
                               "\r\n*3\r\n$7\r\nmessage\r\n$1\r\n*\r\n$149\r\n" JSON_A
                               "\r\n*4\r\n$8\r\npmessage\r\n$2\r\nw*\r\n$3\r\nweb\r\n$149\r\n" JSON_A "\r\n");
     expect("PING\nPING x\n", "*2\r\n$4\r\npong\r\n$0\r\n\r\n*2\r\n$4\r\npong\r\n$1\r\nx\r\n");
-    expect("WATCH\n", "-BADARG this connection has subscriptions: WATCH on another one, or UNSUBSCRIBE first\r\n");
+    expect("WATCH\n",
+           "-BADARG cannot WATCH on a connection with subscriptions; use another connection, or UNSUBSCRIBE first\r\n");
     expect("UNSUBSCRIBE nosuch\n", "*3\r\n$11\r\nunsubscribe\r\n$6\r\nnosuch\r\n:3\r\n");
     expect("UNSUBSCRIBE web\n", "*3\r\n$11\r\nunsubscribe\r\n$3\r\nweb\r\n:2\r\n");
     expect("UNSUBSCRIBE\n", "*3\r\n$11\r\nunsubscribe\r\n$1\r\n*\r\n:1\r\n");
@@ -147,7 +148,7 @@ static void only_so_many_subscriptions(void **state)
         (void)snprintf(line, sizeof(line), "SUBSCRIBE s%d\n", i);
         assert_non_null(strstr(protocol_say(&w, line), "subscribe"));
     }
-    expect("SUBSCRIBE other\n", "-LIMIT a connection may have 256 subscriptions\r\n");
+    expect("SUBSCRIBE other\n", "-LIMIT too many subscriptions: at most 256 per connection\r\n");
 }
 
 /* ── the slow reader ── */

@@ -231,7 +231,7 @@ static void test_tags(void **state)
     static const char *const many[] = {"a", "b", "c", "d"};
     in.tags = many;
     in.n_tags = COUNT(many);
-    refuse(&in, ERR_LIMIT, "at most 3");
+    refuse(&in, ERR_LIMIT, "exceed the limit of 3");
 }
 
 static void test_meta(void **state)
@@ -352,7 +352,7 @@ static void test_regions_refused(void **state)
         struct region_input address;
         const char *word;
     } bad[] = {{{"a_b", "203.0.113.7"}, "twice"},
-               {{"c", "db.example.com"}, "no name of a host"},
+               {{"c", "db.example.com"}, "expected an IP address, not a host name"},
                {{"c", "0.0.0.0"}, "region \"c\""},
                {{"c d", "203.0.113.7"}, "region \"c d\""},
                {{"c", "203.0.113.7,"}, "region \"c\""}};
@@ -370,7 +370,7 @@ static void test_regions_refused(void **state)
         refuse(&in, ERR_BADARG, bad[i].word);
     }
     in.n_region_addresses = REGION_ADDRESSES_MAX + 1;
-    refuse(&in, ERR_LIMIT, "17 addresses for regions are too many: at most 16");
+    refuse(&in, ERR_LIMIT, "17 regional addresses exceed the limit of 16");
 }
 
 static void test_same(void **state)

@@ -106,7 +106,7 @@ static void test_refused(void **state)
         struct description_input in = {0};
         struct err e = {.text = ""};
         char *text = strdup(bad[i]);
-        if (description_text_read(&room, text, &in, &e) != ERR_FORMAT || strstr(e.text, "are expected") == NULL)
+        if (description_text_read(&room, text, &in, &e) != ERR_FORMAT || strstr(e.text, "a space and a value") == NULL)
             fail_msg("\"%s\" was taken: %s", bad[i], e.text);
         free(text);
     }

@@ -65,14 +65,18 @@ static void leases_that_end_at_once(void **state)
     assert_string_equal(ask("web.service.local", DNS_A), "5 for 3s"); /* the leases */
     assert_string_equal(ask("a.web.service.local", DNS_A), "1 for 3s");
     scene_advance(&scene, 3100);
-    assert_string_equal(ask("web.service.local", DNS_A), "5 for 5s: guard: 5 registered, 0 passing, 5 served");
-    assert_string_equal(ask("v1.web.service.local", DNS_A), "5 for 5s: guard: 5 registered, 0 passing, 5 served");
+    assert_string_equal(ask("web.service.local", DNS_A),
+                        "5 for 5s: protection mode: 5 registered, 0 passing, 5 served");
+    assert_string_equal(ask("v1.web.service.local", DNS_A),
+                        "5 for 5s: protection mode: 5 registered, 0 passing, 5 served");
     assert_string_equal(ask("a.web.service.local", DNS_A), "1 for 5s"); /* not from a lease that is over */
-    assert_string_equal(ask("web.service.local", DNS_TXT), "0: guard: 5 registered, 0 passing, 5 served");
+    assert_string_equal(ask("web.service.local", DNS_TXT), "0: protection mode: 5 registered, 0 passing, 5 served");
     scene_renew(&scene, "web", "a");
-    assert_string_equal(ask("web.service.local", DNS_A), "5 for 5s: guard: 5 registered, 1 passing, 5 served");
+    assert_string_equal(ask("web.service.local", DNS_A),
+                        "5 for 5s: protection mode: 5 registered, 1 passing, 5 served");
     scene_advance(&scene, TIME_MS - 2500); /* a is lost again, 2.4 s before all of them go */
-    assert_string_equal(ask("web.service.local", DNS_A), "5 for 2s: guard: 5 registered, 0 passing, 5 served");
+    assert_string_equal(ask("web.service.local", DNS_A),
+                        "5 for 2s: protection mode: 5 registered, 0 passing, 5 served");
     scene_advance(&scene, 2600);
     assert_string_equal(ask("web.service.local", DNS_A), "0: 1 registered, 0 served");
 }
@@ -127,12 +131,15 @@ static void a_deadline_bounds_the_ttl_of_failed_checks(void **state)
     scene_report(&scene, "web", "c", CHECK_CRITICAL);
     assert_string_equal(ask("web.service.local", DNS_A), "1 for 5s"); /* one of two is enough */
     scene_report(&scene, "web", "b", CHECK_CRITICAL);
-    assert_string_equal(ask("web.service.local", DNS_A), "2 for 5s: guard: 3 registered, 0 passing, 2 served");
+    assert_string_equal(ask("web.service.local", DNS_A),
+                        "2 for 5s: protection mode: 3 registered, 0 passing, 2 served");
     scene_drain(&scene, "web", "a", false);
-    assert_string_equal(ask("web.service.local", DNS_A), "1 for 5s: guard: 3 registered, 0 passing, 1 served");
+    assert_string_equal(ask("web.service.local", DNS_A),
+                        "1 for 5s: protection mode: 3 registered, 0 passing, 1 served");
     scene_drain(&scene, "web", "a", true);
     scene_advance(&scene, TIME_MS - 2500);
-    assert_string_equal(ask("web.service.local", DNS_A), "2 for 2s: guard: 3 registered, 0 passing, 2 served");
+    assert_string_equal(ask("web.service.local", DNS_A),
+                        "2 for 2s: protection mode: 3 registered, 0 passing, 2 served");
     scene_report(&scene, "web", "b", CHECK_PASSING);
     assert_string_equal(ask("web.service.local", DNS_A), "1 for 5s");
 }
@@ -152,8 +159,10 @@ static void a_tag_follows_its_service(void **state)
     scene_report(&scene, "web", "b", CHECK_CRITICAL);
     assert_string_equal(ask("blue.web.service.local", DNS_A), "0: 2 registered, 0 served"); /* 3 of 5 pass */
     scene_report(&scene, "web", "e", CHECK_CRITICAL);
-    assert_string_equal(ask("blue.web.service.local", DNS_A), "2 for 5s: guard: 2 registered, 0 passing, 2 served");
-    assert_string_equal(ask("green.web.service.local", DNS_SRV), "3 for 5s: guard: 3 registered, 2 passing, 3 served");
+    assert_string_equal(ask("blue.web.service.local", DNS_A),
+                        "2 for 5s: protection mode: 2 registered, 0 passing, 2 served");
+    assert_string_equal(ask("green.web.service.local", DNS_SRV),
+                        "3 for 5s: protection mode: 3 registered, 2 passing, 3 served");
     scene_remove(&scene, "web", "e");
     assert_string_equal(ask("green.web.service.local", DNS_A), "2 for 5s"); /* and half is enough: it is off */
     assert_string_equal(ask("blue.web.service.local", DNS_A), "0: 2 registered, 0 served");
@@ -164,9 +173,11 @@ static void who_leaves_is_not_served(void **state)
     for (char id[] = "a"; id[0] <= 'c'; id[0]++)
         add(id, 10000, NULL, NULL);
     scene_advance(&scene, 10100);
-    assert_string_equal(ask("web.service.local", DNS_A), "3 for 5s: guard: 3 registered, 0 passing, 3 served");
+    assert_string_equal(ask("web.service.local", DNS_A),
+                        "3 for 5s: protection mode: 3 registered, 0 passing, 3 served");
     scene_drain(&scene, "web", "a", false);
-    assert_string_equal(ask("web.service.local", DNS_A), "2 for 5s: guard: 2 registered, 0 passing, 2 served");
+    assert_string_equal(ask("web.service.local", DNS_A),
+                        "2 for 5s: protection mode: 2 registered, 0 passing, 2 served");
     scene_remove(&scene, "web", "b");
     scene_remove(&scene, "web", "c");
     assert_string_equal(ask("web.service.local", DNS_A), "0");
@@ -181,7 +192,8 @@ static void on_empty_after_the_guard(void **state)
     add("b", 0, NULL, "ttl 1h");
     scene_report(&scene, "web", "a", CHECK_PASSING);
     scene_report(&scene, "web", "a", CHECK_CRITICAL);
-    assert_string_equal(ask("web.service.local", DNS_A), "1 for 5s: guard: 2 registered, 0 passing, 1 served");
+    assert_string_equal(ask("web.service.local", DNS_A),
+                        "1 for 5s: protection mode: 2 registered, 0 passing, 1 served");
     scene_advance(&scene, TIME_MS + 100);
     assert_string_equal(ask("web.service.local", DNS_A), "2 for 5s: 2 registered, 0 served");
 }

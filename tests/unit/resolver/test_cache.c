@@ -61,8 +61,9 @@ static struct host_answer answer(uint32_t ttl_s, uint8_t last)
     return a;
 }
 
-static const struct host_answer unknown = {.why = "there is no such name"};
-static const struct host_answer silence = {.lacks_v4 = true, .lacks_v6 = true, .why = "no name server could tell"};
+static const struct host_answer unknown = {.why = "host name not found"};
+static const struct host_answer silence = {
+    .lacks_v4 = true, .lacks_v6 = true, .why = "no usable response from any name server"};
 
 static void test_one_lookup_for_all(void **state)
 {
@@ -114,7 +115,7 @@ static void test_failure_keeps_what_was_known(void **state)
     follow(h, &u, "db", now);
     assert_int_equal(hosts_done(h, one(h, now, "db"), &silence, now), HOST_BEGINS_TO_FAIL);
     assert_int_equal(u.told, 1); /* who waits hears of a failure, too */
-    assert_string_equal(hosts_why(&u.f), "no name server could tell");
+    assert_string_equal(hosts_why(&u.f), "no usable response from any name server");
     assert_int_equal(hosts_addresses(&u.f)->n_v4, 0);
     now += pause + 8;
     assert_int_equal(hosts_done(h, one(h, now, "db"), &first, now), HOST_IS_WELL_AGAIN);

@@ -11,7 +11,7 @@
 
 #define A_MINUTE 60000
 
-static const struct host_answer nothing = {.why = "there is no such name"};
+static const struct host_answer nothing = {.why = "host name not found"};
 
 static struct host_answer answer(uint8_t last)
 {
@@ -115,7 +115,7 @@ static void test_names_of_ours(void **state)
     assert_int_equal(registry_configure(w.registry, &w.options, &policy, NULL, 0, w.time.now_ms, &x), 0);
     effects_fini(&x);
     assert_non_null(
-        strstr(protocol_say(&w, "REGISTER db web.SERVICE.local 80\r\n"), "this server answers for that name itself"));
+        strstr(protocol_say(&w, "REGISTER db web.SERVICE.local 80\r\n"), "the name is in this server's own domain"));
     assert_null(strstr(protocol_say(&w, "REGISTER db service.local.example 80\r\n"), "-BADARG"));
     protocol_world_fini(&w);
 }

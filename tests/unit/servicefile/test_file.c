@@ -184,8 +184,9 @@ static void what_a_backup_says(void **state)
     static const char text[] = "{\"backup\": {\"registry\": \"0a1b\", \"time\": \"2026-12-17T14:00:00Z\"},\n"
                                "\"services\": {\"a\": [{\"address\": \"1.1.1.1\", \"port\": 1, \"draining\": true}]}}";
     gives_with(text, NULL, true, "2: a 1-1-1-1-1 1.1.1.1 1 w1 p0 lease=7000 draining\n", "");
-    gives_with(text, NULL, false, "2: a 1-1-1-1-1 1.1.1.1 1 w1 p0\n",
-               "web.json:2: services.a[0].draining: means nothing: DRAIN drains the instance of a file\n");
+    gives_with(
+        text, NULL, false, "2: a 1-1-1-1-1 1.1.1.1 1 w1 p0\n",
+        "web.json:2: services.a[0].draining: ignored: use DRAIN to drain an instance defined in a service file\n");
     assert_int_equal(parse(text, strlen(text), NULL, true, &f, NULL, &e), 0);
     assert_string_equal(f.backup.registry, "0a1b");
     assert_string_equal(f.backup.time, "2026-12-17T14:00:00Z");
@@ -206,7 +207,7 @@ static void leases_are_taken_where_they_mean_something(void **state)
                "");
     gives_with("{\"services\": {\"a\": [{\"address\": \"1.1.1.1\", \"port\": 1, \"lease\": \"1m\"}]}}", NULL, false,
                "1: a 1-1-1-1-1 1.1.1.1 1 w1 p0\n",
-               "web.json:1: services.a[0].lease: means nothing: the instances of a file are permanent\n");
+               "web.json:1: services.a[0].lease: ignored: instances in service files are permanent\n");
 }
 
 static void what_has_no_meaning_is_said_once(void **state)
@@ -219,11 +220,10 @@ static void what_has_no_meaning_is_said_once(void **state)
         " \"check\": \"tcp://:1 remove=1m\"}]}",
         NULL, false,
         "1: a 1-1-1-1-1 1.1.1.1 1 w1 p0 (tcp://:1 remove=90m)\n3: b 1-1-1-1-1 1.1.1.1 1 w1 p0 (tcp://:1 remove=1m)\n",
-        "web.json:2: services[0].connect: \"connect\" means nothing here and is ignored\n"
-        "web.json:2: services[0].check.name: \"name\" means nothing here and is ignored\n"
-        "web.json:2: services[0].check: to remove the instance (deregister_critical_service_after) means nothing: "
-        "it stays while its file has it\n"
-        "web.json:3: services[1].weights.warning: \"warning\" means nothing here and is ignored\n");
+        "web.json:2: services[0].connect: \"connect\" is not supported and is ignored\nweb.json:2: "
+        "services[0].check.name: \"name\" is not supported and is ignored\nweb.json:2: services[0].check: automatic "
+        "removal (deregister_critical_service_after) is ignored: instances in service files are permanent\nweb.json:3: "
+        "services[1].weights.warning: \"warning\" is not supported and is ignored\n");
 }
 
 /* ── what is refused ── */
@@ -233,11 +233,11 @@ static void what_has_no_meaning_is_said_once(void **state)
 
 static void text_that_is_no_json(void **state)
 {
-    refuses("", "web.json:1: this is not JSON: '[' or '{' expected near end of file");
-    refuses("{\n\"service\": {\n\"name\": }", "web.json:3: this is not JSON: unexpected token near '}'");
+    refuses("", "web.json:1: invalid JSON: '[' or '{' expected near end of file");
+    refuses("{\n\"service\": {\n\"name\": }", "web.json:3: invalid JSON: unexpected token near '}'");
     refuses("{\"service\": {\"name\": \"a\",\n\"name\": \"b\"}}", "web.json:2: duplicate object key near '\"name\"'");
-    refuses("[1]", "web.json:1: {\"service\": {...}} or {\"services\": ...} is expected");
-    refuses("{}\n{}", "web.json:2: this is not JSON: end of file expected near '{'");
+    refuses("[1]", "web.json:1: expected {\"service\": {...}} or {\"services\": ...}");
+    refuses("{}\n{}", "web.json:2: invalid JSON: end of file expected near '{'");
 }
 
 static void a_zero_byte(void **state)
@@ -246,116 +246,111 @@ static void a_zero_byte(void **state)
     struct service_file f;
     struct err e;
     assert_int_equal(parse(text, sizeof(text) - 1, NULL, false, &f, NULL, &e), ERR_BADARG);
-    assert_string_equal(e.text, "web.json:2: this is not JSON: there is a zero byte");
+    assert_string_equal(e.text, "web.json:2: invalid JSON: unexpected NUL byte");
 }
 
 static void forms_that_are_none(void **state)
 {
-    refuses("{\"service\": []}", "web.json:1: service: an object is expected; \"services\" takes a list");
-    refuses("{\"service\": \"\"}", "web.json:1: service: an object is expected; \"services\" takes a list");
-    refuses("{\"services\": 1}",
-            "web.json:1: services: a list of services, or {\"NAME\": [its instances]} is expected");
-    refuses("{\n\"servics\": []}", "web.json:2: servics: unknown key of a service file; did you mean \"service\"?");
+    refuses("{\"service\": []}", "web.json:1: service: expected an object; use \"services\" for a list");
+    refuses("{\"service\": \"\"}", "web.json:1: service: expected an object; use \"services\" for a list");
+    refuses("{\"services\": 1}", "web.json:1: services: expected a list of services, or {\"NAME\": [instances]}");
+    refuses("{\n\"servics\": []}", "web.json:2: servics: unknown key in a service file; did you mean \"service\"?");
     refuses("{\"datacenter\": \"x\"}",
-            "web.json:1: datacenter: unknown key of a service file; rollcall-services(5) has all of them");
-    refuses("{\"check\": {\"tcp\": \":1\"}}", "web.json:1: check: put it into the service that it is for");
+            "web.json:1: datacenter: unknown key in a service file; see rollcall-services(5)");
+    refuses("{\"check\": {\"tcp\": \":1\"}}",
+            "web.json:1: check: top-level checks are not supported; move the check into its service definition");
     refuses("{\"services\": {\"a.b\": []}}",
-            "web.json:1: services.a.b: service \"a.b\": a name is 1 to 62 letters, digits, '-' and '_', beginning and "
-            "ending with a letter or digit");
+            "web.json:1: services.a.b: invalid service \"a.b\": expected 1 to 62 letters, digits, '-' and '_', "
+            "beginning and ending with a letter or digit");
     refuses("{\"services\": {\"a\": {}}}",
-            "web.json:1: services.a: a list of its instances is expected, as [\"10.0.0.5:8080\"]");
-    refuses("{\"services\": {\"a\": [5]}}", "web.json:1: services.a[0]: \"ADDRESS:PORT\" or an object is expected");
+            "web.json:1: services.a: expected a list of instances, such as [\"10.0.0.5:8080\"]");
+    refuses("{\"services\": {\"a\": [5]}}", "web.json:1: services.a[0]: expected \"ADDRESS:PORT\" or an object");
     refuses("{\"services\": {\"a\": [\"2001:db8::1:80\"]}}",
-            "web.json:1: services.a[0]: \"2001:db8::1:80\": ADDRESS:PORT or [IPv6]:PORT is expected");
+            "web.json:1: services.a[0]: invalid instance \"2001:db8::1:80\": expected ADDRESS:PORT or [IPv6]:PORT");
     refuses("{\"services\": {\"a\": [\"1.1.1.1:1\",\n\"1.1.1.1:99999\"]}}",
-            "web.json:2: services.a[1]: port \"99999\": a number from 0 to 65535 is expected");
+            "web.json:2: services.a[1]: invalid port \"99999\": expected a number from 0 to 65535");
     refuses("{\"services\": {\"a\": [{\"name\": \"a\"}]}}",
-            "web.json:1: services.a[0].name: the name stands before the list already: leave it out");
+            "web.json:1: services.a[0].name: the enclosing key already sets the service name; remove this key");
 }
 
 static void instances_that_are_wrong(void **state)
 {
     refuses("{\"services\": [\n{\"address\": \"1.1.1.1\", \"port\": 1}]}",
-            "web.json:2: services[0]: \"name\" is missing: the name of the service");
-    refuses(
-        "{\"service\": {\"name\": \"a\", \"port\": 1}}",
-        "web.json:1: service: \"address\" is missing; [registry] services_address would be that of all without one");
+            "web.json:2: services[0]: \"name\" is missing from the service definition");
+    refuses("{\"service\": {\"name\": \"a\", \"port\": 1}}",
+            "web.json:1: service: \"address\" is missing; add it, or set a default with [registry] services_address");
     refuses("{\"service\": {\"name\": \"a\", \"address\": \"1.1.1.1\"}}",
-            "web.json:1: service: \"port\" is missing; a number from 0 to 65535 is expected");
+            "web.json:1: service: \"port\" is missing; expected a number from 0 to 65535");
     refuses("{\"service\": {\"name\": \"a\", \"address\": \"1.1.1.1\",\n\"port\": \"80a\"}}",
-            "web.json:2: service.port: port \"80a\": a number from 0 to 65535 is expected");
+            "web.json:2: service.port: invalid port \"80a\": expected a number from 0 to 65535");
     refuses("{\"service\": {\"name\": \"a\", \"address\": \"1.1.1.1\", \"port\": 1.5}}",
-            "web.json:1: service.port: a whole number is expected");
+            "web.json:1: service.port: expected a whole number");
     refuses("{\"service\": {\"name\": \"a\", \"port\": 1,\n\"address\": \"10.0\"}}",
-            "web.json:2: service.address: address \"10.0\": an IPv4 address, an IPv6 address, both as v4,v6, or the "
-            "name of a host is "
-            "expected");
-    refuses(ONE("\"id\": \"a:1\""),
-            "web.json:3: services[0].id: id \"a:1\": an id is 1 to 63 letters, digits and hyphens, "
-            "beginning and ending with a letter or digit");
+            "web.json:2: service.address: invalid address \"10.0\": expected an IPv4 address, an IPv6 address, both as "
+            "v4,v6, or a host name");
+    refuses(ONE("\"id\": \"a:1\""), "web.json:3: services[0].id: invalid id \"a:1\": expected 1 to 63 letters, digits "
+                                    "and hyphens, beginning and ending with a letter or digit");
     refuses(ONE("\"tags\": [\"x\",\n\"tcp\"]"),
-            "web.json:4: services[0].tags[1]: tag \"tcp\" is reserved: _tcp and _udp have a meaning in DNS");
-    refuses(ONE("\"tags\": \"x\""), "web.json:3: services[0].tags: a list of texts is expected");
-    refuses(ONE("\"tags\": [1]"), "web.json:3: services[0].tags[0]: a text in quotes is expected");
+            "web.json:4: services[0].tags[1]: tag \"tcp\" is reserved: _tcp and _udp are used in SRV names");
+    refuses(ONE("\"tags\": \"x\""), "web.json:3: services[0].tags: expected a list of strings");
+    refuses(ONE("\"tags\": [1]"), "web.json:3: services[0].tags[0]: expected a string");
     refuses(ONE("\"tags\": [\"a\",\"b\",\"c\",\"d\",\n\"e\"]"),
-            "web.json:4: services[0].tags[4]: 5 tags are too many: at most 4");
-    refuses(ONE("\"meta\": {\"a\": \"b\",\n\"c\": 1}"), "web.json:4: services[0].meta.c: a text in quotes is expected");
+            "web.json:4: services[0].tags[4]: 5 tags exceed the limit of 4");
+    refuses(ONE("\"meta\": {\"a\": \"b\",\n\"c\": 1}"), "web.json:4: services[0].meta.c: expected a string");
     refuses(ONE("\"meta\": {\"a=\": \"b\"}"),
-            "web.json:3: services[0].meta.a=: metadata key \"a=\": printable ASCII without '=' is expected");
-    refuses(ONE("\"weight\": 0"), "web.json:3: services[0].weight: WEIGHT \"0\": a number from 1 to 65535 is expected");
+            "web.json:3: services[0].meta.a=: invalid metadata key \"a=\": expected printable ASCII without '='");
+    refuses(ONE("\"weight\": 0"),
+            "web.json:3: services[0].weight: invalid WEIGHT \"0\": expected a number from 1 to 65535");
     refuses(ONE("\"weight\": 1, \"weights\": {\"passing\": 1}"),
             "web.json:3: services[0].weights.passing: the weight is already set by another key");
     refuses(ONE("\"weights\": {\"passing\": 0}"),
-            "web.json:3: services[0].weights.passing: WEIGHT \"0\": a number from 1 to 65535 is expected");
+            "web.json:3: services[0].weights.passing: invalid WEIGHT \"0\": expected a number from 1 to 65535");
     refuses(ONE("\"priority\": 70000"),
-            "web.json:3: services[0].priority: PRIORITY \"70000\": a number from 0 to 65535 is expected");
-    refuses(
-        ONE("\"ports\": {\"http\": 1,\n\"x\": \"1/sctp\"}"),
-        "web.json:4: services[0].ports.x: port \"1/sctp\" of \"x\": a number, number/tcp or number/udp is expected");
+            "web.json:3: services[0].priority: invalid PRIORITY \"70000\": expected a number from 0 to 65535");
+    refuses(ONE("\"ports\": {\"http\": 1,\n\"x\": \"1/sctp\"}"),
+            "web.json:4: services[0].ports.x: invalid port \"1/sctp\" of \"x\": expected a number, number/tcp or "
+            "number/udp");
     refuses(ONE("\"ports\": [1]"),
-            "web.json:3: services[0].ports[0]: {\"name\": \"http\", \"port\": 8080} is expected");
+            "web.json:3: services[0].ports[0]: expected an object such as {\"name\": \"http\", \"port\": 8080}");
     refuses(ONE("\"region\": \"a\", \"locality\": {\n\"region\": \"a\"}"),
             "web.json:4: services[0].locality.region: the region is already set by another key");
-    refuses(ONE("\"locality\": \"a\""), "web.json:3: services[0].locality: {\"region\": \"NAME\"} is expected");
-    refuses(ONE("\"region\": \"a b\", \"tags\": [\"x\"]"), "web.json:3: services[0].region: region \"a b\": a name is "
-                                                           "1 to 63 letters, digits, '-', '_' and '.', beginning and "
-                                                           "ending with a letter or digit");
+    refuses(ONE("\"locality\": \"a\""), "web.json:3: services[0].locality: expected {\"region\": \"NAME\"}");
+    refuses(ONE("\"region\": \"a b\", \"tags\": [\"x\"]"),
+            "web.json:3: services[0].region: invalid region \"a b\": expected 1 to 63 letters, digits, '-', '_' and "
+            "'.', beginning and ending with a letter or digit");
     refuses(ONE("\"region_addresses\": []"),
-            "web.json:3: services[0].region_addresses: {\"REGION\": \"ADDRESS\"} is expected");
+            "web.json:3: services[0].region_addresses: expected {\"REGION\": \"ADDRESS\"}");
     refuses(ONE("\"region_addresses\": {\"a\": \"1.1.1.2\",\n\"b\": \"db.example.com\"}"),
-            "web.json:4: services[0].region_addresses.b: address \"db.example.com\" for region \"b\": an address is "
-            "expected, no "
-            "name of a host");
+            "web.json:4: services[0].region_addresses.b: invalid address \"db.example.com\" for region \"b\": expected "
+            "an IP address, not a host name");
     refuses(ONE("\"lease\": \"soon\""),
             "web.json:3: services[0].lease: invalid duration \"soon\" (examples: 500ms, 10s, 1m30s)");
     refuses(ONE("\"meta\": {\"k\": \"]}\\\"\\\\\", \"\\\"\": \"{\"},\n\"weight\": -1"),
-            "web.json:4: services[0].weight: WEIGHT \"-1\": a number from 1 to 65535 is expected");
-    refuses(ONE("\"prots\": {}"), "web.json:3: services[0].prots: unknown key of a service; did you mean \"ports\"?");
-    refuses(ONE("\"Port\": 2"), "web.json:3: services[0].Port: given twice; it is the same key as \"port\"");
+            "web.json:4: services[0].weight: invalid WEIGHT \"-1\": expected a number from 1 to 65535");
+    refuses(ONE("\"prots\": {}"), "web.json:3: services[0].prots: unknown key in a service; did you mean \"ports\"?");
+    refuses(ONE("\"Port\": 2"), "web.json:3: services[0].Port: duplicate key: equivalent to \"port\"");
     refuses(ONE("\"socket_path\": \"/x\""),
             "web.json:3: services[0].socket_path: Unix sockets are not supported; use an address and a port");
     refuses("{\"services\": {\"web_a\": [{\"address\": \"1.1.1.1\", \"port\": 1, \"id\": \"x\"}],\n"
             "\"Web-A\": [{\"address\": \"1.1.1.1\", \"port\": 2, \"id\": \"X\"}]}}",
-            "web.json:2: instance \"X\" of service \"Web-A\" is in line 1 already");
+            "web.json:2: instance \"X\" of service \"Web-A\" is already defined on line 1");
 }
 
 static void checks_that_are_wrong(void **state)
 {
-    refuses(ONE("\"check\": 1"),
-            "web.json:3: services[0].check: an object with \"http\", \"tcp\", \"grpc\" or \"ttl\", or a text as "
-            "\"http://:8080/healthz interval=10s\" is expected");
+    refuses(ONE("\"check\": 1"), "web.json:3: services[0].check: expected an object with \"http\", \"tcp\", \"grpc\" "
+                                 "or \"ttl\", or a string such as \"http://:8080/healthz interval=10s\"");
     refuses(CHECK(""), "web.json:3: services[0].check: \"http\", \"tcp\", \"grpc\" or \"ttl\" is missing");
-    refuses(
-        CHECK("\"tcp\": \":1\", \"http\": \"http://:1/\""),
-        "web.json:3: services[0].check.http: one check has one of \"http\", \"tcp\", \"grpc\" or \"ttl\"; make a list "
-        "of \"checks\" for more");
-    refuses(
-        ONE("\"checks\": [\"tcp://:1\",\n\"tcp://:0\"]"),
-        "web.json:4: services[0].checks[1]: check \"tcp://:0\": a port from 1 to 65535 is expected after the colon");
+    refuses(CHECK("\"tcp\": \":1\", \"http\": \"http://:1/\""),
+            "web.json:3: services[0].check.http: a check must have only one of \"http\", \"tcp\", \"grpc\" or \"ttl\"; "
+            "use a \"checks\" list for several checks");
+    refuses(ONE("\"checks\": [\"tcp://:1\",\n\"tcp://:0\"]"),
+            "web.json:4: services[0].checks[1]: invalid check \"tcp://:0\": expected a port from 1 to 65535 after the "
+            "colon");
     refuses(CHECK("\"http\": \"http://:1/ interval=1s\""),
             "web.json:3: services[0].check.http: \"http://:1/ interval=1s\": spaces are not allowed");
     refuses(CHECK("\"http\": \"ftp://x\""),
-            "web.json:3: services[0].check.http: \"ftp://x\": http://... or https://... is expected");
+            "web.json:3: services[0].check.http: invalid URL \"ftp://x\": expected http://... or https://...");
     refuses(CHECK("\"http\": \"http://:1/\",\n\"method\": \"POST\""),
             "web.json:4: services[0].check.method: HTTP checks send a plain GET; configure a [script NAME] for other "
             "requests");
@@ -371,18 +366,18 @@ static void checks_that_are_wrong(void **state)
     refuses(CHECK("\"udp\": \":1\""),
             "web.json:3: services[0].check.udp: unsupported check type; use \"http\", \"tcp\", \"grpc\" or \"ttl\"");
     refuses(CHECK("\"tcp\": \":1\", \"intervall\": \"1s\""),
-            "web.json:3: services[0].check.intervall: unknown key of a check; did you mean \"interval\"?");
-    refuses(CHECK("\"tcp\": \":1\", \"interval\": 10"),
-            "web.json:3: services[0].check.interval: a text in quotes is expected");
+            "web.json:3: services[0].check.intervall: unknown key in a check; did you mean \"interval\"?");
+    refuses(CHECK("\"tcp\": \":1\", \"interval\": 10"), "web.json:3: services[0].check.interval: expected a string");
     refuses(CHECK("\"tcp\": \":1\", \"interval\": \"1m30\""),
             "web.json:3: services[0].check.interval: invalid duration \"1m30\" (examples: 500ms, 10s, 1m30s)");
     refuses(CHECK("\"tcp\": \":1\", \"interval\": \"1.0005s\""),
             "web.json:3: services[0].check.interval: invalid duration \"1.0005s\" (examples: 500ms, 10s, 1m30s)");
     refuses(CHECK("\"tcp\": \":1\", \"success_before_passing\": \"2 remove=1m\""),
-            "web.json:3: services[0].check.success_before_passing: 2 remove=1m: a number from 0 to 100 is expected");
+            "web.json:3: services[0].check.success_before_passing: invalid value 2 remove=1m: expected a number from 0 "
+            "to 100");
     refuses(CHECK("\"ttl\": \"10s\", \"interval\": \"10s\""),
-            "web.json:3: services[0].check: check: \"interval\" is no option of ttl checks; they know remove, each as "
-            "key=value");
+            "web.json:3: services[0].check: check: unknown option \"interval\" for ttl checks; valid options are "
+            "remove, each as key=value");
 }
 
 /* ── odd sizes ── */
@@ -397,7 +392,7 @@ static void each_prefix_is_refused_with_a_line(void **state)
         for (size_t i = 0; i < n; i++)
             lines += consul_file[i] == '\n';
         assert_int_equal(parse(consul_file, n, NULL, false, &f, NULL, &e), ERR_BADARG);
-        assert_int_equal(sscanf(e.text, "web.json:%u: this is not JSON", &line), 1);
+        assert_int_equal(sscanf(e.text, "web.json:%u: invalid JSON", &line), 1);
         assert_in_range(line, 1, lines);
     }
 }
@@ -412,7 +407,7 @@ static void deep_nesting_is_refused(void **state)
     for (int i = 0; i < 100000; i++)
         buf_putc(&text, '[');
     assert_int_equal(parse(buf_cstr(&text), text.len, NULL, false, &f, NULL, &e), ERR_BADARG);
-    assert_string_equal(e.text, "web.json:1: this is not JSON: maximum parsing depth reached near '['");
+    assert_string_equal(e.text, "web.json:1: invalid JSON: maximum parsing depth reached near '['");
     buf_fini(&text);
 }
 
@@ -432,7 +427,7 @@ static void many_instances_are_read_and_too_many_bytes_refused(void **state)
     while (text.len <= SERVICE_FILE_MAX)
         buf_puts(&text, "                                                                                ");
     assert_int_equal(parse(buf_cstr(&text), text.len, NULL, false, &f, NULL, &e), ERR_LIMIT);
-    assert_string_equal(e.text, "web.json: more than 16777216 bytes");
+    assert_string_equal(e.text, "web.json: the file exceeds 16777216 bytes");
     buf_fini(&text);
 }
 

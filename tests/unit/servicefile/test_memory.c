@@ -43,7 +43,7 @@ static void sweep(void (*refuse)(unsigned n), const char *text, size_t len, int 
         int rc = service_file_parse(text, len, &o, &f, NULL, &e);
         bool is_through = !heap_reset();
         /* A string that finds no memory is a wrong token to jansson. */
-        bool is_said_otherwise = !is_through && strstr(e.text, "this is not JSON") != NULL;
+        bool is_said_otherwise = !is_through && strstr(e.text, "invalid JSON") != NULL;
         assert_int_equal(rc, is_through ? at_last : is_said_otherwise ? ERR_BADARG : ERR_NOMEM);
         service_file_fini(&f);
         assert_int_equal(heap_live(), live);

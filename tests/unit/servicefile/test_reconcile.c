@@ -176,7 +176,7 @@ static void the_first_in_the_order_of_names_has_an_instance(void **state)
     PUT("b.json", "web/a:80 web/b:80");
     expect(f, "+web/a:80(b.json) +web/b:80(b.json) ");
     PUT("a.json", "db/x:1 web/a:90");
-    expect(f, "!b.json:1: instance \"a\" of service \"web\" is in a.json:2 already, which comes first "
+    expect(f, "!b.json:1: instance \"a\" of service \"web\" is already defined in a.json:2, which takes precedence "
               "+db/x:1(a.json) +web/a:90(a.json) ");
     expect_counts(f, 2, 1, 3);
     f->names[0] = "b.json";

@@ -20,7 +20,8 @@ static void store_options_match_the_specification(void **state)
 
 static void other_stores_are_refused(void **state)
 {
-    config_bad("[store]\ntype = disk\n", "t.conf:2: [store] type: \"disk\" should be one of memory|sqlite|etcd");
+    config_bad("[store]\ntype = disk\n",
+               "t.conf:2: [store] type: invalid value \"disk\": expected one of memory|sqlite|etcd");
 }
 
 int main(void)

@@ -195,9 +195,9 @@ static void test_no_folder(void **state)
 {
     struct fixture *f = *state;
     snprintf(f->path, sizeof(f->path), "%s/nosuch/registry.db", f->folder);
-    refuse_open(f, ERR_IO, "folder");
+    refuse_open(f, ERR_IO, "the directory of");
     snprintf(f->path, sizeof(f->path), "%s", f->folder);
-    refuse_open(f, ERR_IO, "cannot be opened; it should be a file");
+    refuse_open(f, ERR_IO, "cannot be opened; it must be a file");
     strcat(f->folder, ".lock"); /* beside it */
     unlink(f->folder);
     f->folder[strlen(f->folder) - 5] = '\0';
@@ -217,7 +217,7 @@ static void test_no_database(void **state)
                                "bytes if it were one ........\n";
     struct fixture *f = *state;
     write_file(f, text, sizeof(text) - 1);
-    refuse_open(f, ERR_FORMAT, "no SQLite database");
+    refuse_open(f, ERR_FORMAT, "not an SQLite database");
 }
 
 /* Metadata may be nobody's business. */
@@ -355,11 +355,11 @@ static void test_rows_that_are_wrong(void **state)
     static const struct {
         const char *sql, *word;
     } rows[] = {
-        {"UPDATE instance SET address = '10.0.0'", "\"a\" of \"web\": address \"10.0.0\": an IPv4 address, an IPv6 "
-                                                   "address, both as v4,v6, or the name of a host is expected"},
+        {"UPDATE instance SET address = '10.0.0'", "\"a\" of \"web\": invalid address \"10.0.0\": expected an IPv4 "
+                                                   "address, an IPv6 address, both as v4,v6, or a host name"},
         {"UPDATE instance SET address = '10.0.0.1', port = 70000", "port \"70000\""},
         {"UPDATE instance SET port = 80, weight = 70000", "WEIGHT"},
-        {"UPDATE instance SET weight = 1, state = 'fine'", "state \"fine\" is none"},
+        {"UPDATE instance SET weight = 1, state = 'fine'", "unknown state \"fine\""},
         {"UPDATE instance SET state = 'passing', lease_ms = -1", "lease_ms -1"},
         {"UPDATE instance SET lease_ms = 4294967296", "lease_ms 4294967296"},
         {"UPDATE instance SET lease_ms = 1000, more = 'tag'", "tag, meta, port, check, region or addr"},
@@ -386,7 +386,7 @@ static void test_who_loads_may_refuse(void **state)
     make_good_file(f);
     open_store(f);
     assert_int_equal(store_sqlite.load(f->store, refuse_record, NULL, &e), ERR_FORMAT);
-    assert_non_null(strstr(e.text, "\"a\" of \"web\": there is such a one already"));
+    assert_non_null(strstr(e.text, "\"a\" of \"web\": duplicate entry"));
 }
 
 /* ── what a restart learns ── */
