@@ -112,8 +112,8 @@ static const struct {
     {CHECK("'TTL':'9s','Interval':'0s','SuccessBeforePassing':0,'FailuresBeforeCritical':0"), "CHECK ttl 9s"},
 
     {"'SocketPath':'/run/web'", "!SocketPath: Unix sockets are not supported"},
-    {"'Namespace':'team'", "!Namespace: only the namespace"},
-    {"'Partition':'team'", "!Partition: only the partition"},
+    {"'Namespace':'team'", ""},
+    {"'Partition':'team'", ""},
     {"'Weights':7", "!Weights: {"},
     {"'Weight':0", "!from 1 to 65535"},
     {"'Weight':1,'Weights':{'Passing':2}", "!Weights.Passing: the weight is already set"},
