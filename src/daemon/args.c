@@ -71,6 +71,8 @@ void options_help(FILE *to)
                  rows[i].arg != NULL ? rows[i].arg : "");
         fprintf(to, "  %-31s %s\n", left, rows[i].help);
     }
+    if (!WITH_HTTP)
+        fprintf(to, "\nHTTP is not available, because rollcalld was built with --without-http.\n");
     fprintf(to, "\nManual: rollcalld(8), rollcalld.conf(5). Command-line client: rollcall(1).\n");
 }
 
