@@ -65,7 +65,7 @@ static bool word(struct filter_parser *r)
     return len > 0;
 }
 
-static bool accept(struct filter_parser *r, const char *text)
+static bool consume(struct filter_parser *r, const char *text)
 {
     size_t len = strlen(text);
     skip_blanks(r);
@@ -146,15 +146,15 @@ static bool wrong(struct filter_parser *r)
 /* What follows a selector. */
 static bool test(struct filter_parser *r, const json_t *value)
 {
-    if (accept(r, "is")) {
-        bool is_not = accept(r, "not");
-        return accept(r, "empty") ? is_empty(value) != is_not : wrong(r);
+    if (consume(r, "is")) {
+        bool is_not = consume(r, "not");
+        return consume(r, "empty") ? is_empty(value) != is_not : wrong(r);
     }
-    bool is_not = accept(r, "!=");
-    if (is_not || accept(r, "=="))
+    bool is_not = consume(r, "!=");
+    if (is_not || consume(r, "=="))
         return word(r) ? is_equal(value, r->word) != is_not : wrong(r);
-    is_not = accept(r, "not");
-    if (accept(r, "contains"))
+    is_not = consume(r, "not");
+    if (consume(r, "contains"))
         return word(r) ? contains(value, r->word) != is_not : wrong(r);
     return wrong(r);
 }
@@ -165,8 +165,8 @@ static bool comparison(struct filter_parser *r)
     if (!word(r))
         return wrong(r);
     const char *after = r->at;
-    bool is_not = accept(r, "not");
-    if (accept(r, "in")) {
+    bool is_not = consume(r, "not");
+    if (consume(r, "in")) {
         memcpy(value, r->word, sizeof(value));
         return word(r) ? contains(selected(r), value) != is_not : wrong(r);
     }
@@ -179,11 +179,11 @@ static bool one(struct filter_parser *r)
     bool is;
     if (r->is_wrong || ++r->depth > DEPTH_MAX)
         return wrong(r);
-    if (accept(r, "not")) {
+    if (consume(r, "not")) {
         is = !one(r);
-    } else if (accept(r, "(")) {
+    } else if (consume(r, "(")) {
         is = either(r);
-        if (!accept(r, ")"))
+        if (!consume(r, ")"))
             return wrong(r);
     } else {
         is = comparison(r);
@@ -195,7 +195,7 @@ static bool one(struct filter_parser *r)
 static bool both(struct filter_parser *r)
 {
     bool is = one(r);
-    while (!r->is_wrong && accept(r, "and"))
+    while (!r->is_wrong && consume(r, "and"))
         is = one(r) && is;
     return is;
 }
@@ -203,7 +203,7 @@ static bool both(struct filter_parser *r)
 static bool either(struct filter_parser *r)
 {
     bool is = both(r);
-    while (!r->is_wrong && accept(r, "or"))
+    while (!r->is_wrong && consume(r, "or"))
         is = both(r) || is;
     return is;
 }
