@@ -58,4 +58,20 @@ static inline void list_splice(struct list *to, struct list *from)
     list_init(from);
 }
 
+/* Returns the entry that embeds `node` at `offset`, or NULL if `node` is the head. */
+static inline void *list_entry(const struct list *head, struct list *node, size_t offset)
+{
+    return node != head ? (char *)node - offset : NULL;
+}
+
+/* Declares `type *item` and iterates over the entries, which are linked through `member`. `head` is evaluated
+ * repeatedly. Only the SAFE variant allows the body to remove or free `item`. */
+#define LIST_FOR_EACH(type, item, head, member)                                                                        \
+    for (type *item = list_entry(head, (head)->next, offsetof(type, member)); item != NULL;                            \
+         item = list_entry(head, item->member.next, offsetof(type, member)))
+#define LIST_FOR_EACH_SAFE(type, item, head, member)                                                                   \
+    for (type *item = list_entry(head, (head)->next, offsetof(type, member)), *item##_next;                            \
+         item != NULL && (item##_next = list_entry(head, item->member.next, offsetof(type, member)), 1);               \
+         item = item##_next)
+
 #endif

@@ -45,4 +45,23 @@ void map_remove(struct map *m, struct map_node *n);
  * the next call only if its successor was fetched first. */
 struct map_node *map_each(const struct map *m, const struct map_node *after);
 
+/* Returns the entry that embeds `node` at `offset`, or NULL if `node` is NULL. */
+static inline void *map_entry(struct map_node *node, size_t offset)
+{
+    return node != NULL ? (char *)node - offset : NULL;
+}
+
+/* Each loop declares `type *item`, whose map_node is `member`, and may evaluate `map` repeatedly. The HASH variant
+ * visits only the entries with that hash. Only the SAFE variant allows the body to remove or free `item`. */
+#define MAP_FOR_EACH(type, item, map, member)                                                                          \
+    for (type *item = map_entry(map_each(map, NULL), offsetof(type, member)); item != NULL;                            \
+         item = map_entry(map_each(map, &item->member), offsetof(type, member)))
+#define MAP_FOR_EACH_HASH(type, item, map, member, hash)                                                               \
+    for (type *item = map_entry(map_first(map, hash), offsetof(type, member)); item != NULL;                           \
+         item = map_entry(map_next(&item->member), offsetof(type, member)))
+#define MAP_FOR_EACH_SAFE(type, item, map, member)                                                                     \
+    for (type *item = map_entry(map_each(map, NULL), offsetof(type, member)), *item##_next;                            \
+         item != NULL && (item##_next = map_entry(map_each(map, &item->member), offsetof(type, member)), 1);           \
+         item = item##_next)
+
 #endif

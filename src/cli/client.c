@@ -15,13 +15,11 @@
 #include <arpa/inet.h>
 #include <poll.h>
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 #include <sys/socket.h>
 #include <sys/un.h>
 #include <unistd.h>
 
-#include "base/buf.h"
 #include "base/io/clock.h"
 
 #define PASSWORD_MAX 1024

@@ -8,7 +8,6 @@
  * is the caller's to report. */
 #include "cli/keepalive.h"
 
-#include <stdio.h>
 #include <string.h>
 
 #include "base/buf.h"

@@ -7,6 +7,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/array.h"
+
 #define LINE_MAX_BYTES 65536 /* of a simple text or an error */
 
 void reply_source_init(struct reply_source *s, int (*read)(void *arg, void *to, size_t cap, struct err *e), void *arg)
@@ -128,13 +130,10 @@ static int read_list(struct reply_source *s, struct reply *out, unsigned per_ite
         return err_set(e, ERR_LIMIT, "the reply is too large");
     out->type = REPLY_LIST;
     for (size_t want = (size_t)count * per_item; out->n < want;) {
-        if (out->n == cap) {
-            cap = cap == 0 ? 16 : 2 * cap;
-            struct reply *grown = realloc(out->items, cap * sizeof(*grown));
-            if (grown == NULL)
-                return err_set(e, ERR_NOMEM, "out of memory");
-            out->items = grown;
-        }
+        struct reply *grown = array_reserve(out->items, sizeof(*grown), out->n, &cap, 16);
+        if (grown == NULL)
+            return err_set(e, ERR_NOMEM, "out of memory");
+        out->items = grown;
         out->items[out->n] = (struct reply){.type = REPLY_NULL};
         rc = read_value(s, &out->items[out->n++], depth + 1, budget, e);
         if (rc != 0)

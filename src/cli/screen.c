@@ -2,12 +2,12 @@
 #include "cli/screen.h"
 
 #include <inttypes.h>
-#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <time.h>
 #include <unistd.h>
 
+#include "base/array.h"
 #include "base/utf8.h"
 
 #define GREEN  "\x1b[32m"
@@ -105,15 +105,11 @@ void screen_table_fini(struct screen_table *t)
 void screen_cell(struct screen_table *t, const char *text)
 {
     struct buf clean;
-    if (t->n_cells == t->cap) {
-        size_t cap = t->cap == 0 ? 64 : 2 * t->cap;
-        char **grown = realloc(t->cells, cap * sizeof(*grown));
-        t->failed |= grown == NULL;
-        if (grown == NULL)
-            return;
-        t->cells = grown;
-        t->cap = cap;
-    }
+    char **grown = array_reserve(t->cells, sizeof(*grown), t->n_cells, &t->cap, 64);
+    t->failed |= grown == NULL;
+    if (grown == NULL)
+        return;
+    t->cells = grown;
     buf_init(&clean, 0);
     screen_text(&clean, text);
     char *copy = strdup(buf_cstr(&clean));

@@ -31,8 +31,7 @@ static bool is_our_turn(const struct cluster *c, const struct node *owner, const
 {
     size_t len = strlen(path);
     uint64_t own = weight(c->self, path, len), before = 0, since_ms = owner->gone_ms;
-    for (struct list *at = c->nodes.next; at != &c->nodes; at = at->next) {
-        const struct node *n = CONTAINER_OF(at, struct node, link);
+    LIST_FOR_EACH (const struct node, n, &c->nodes, link) {
         if (n->mod == 0 || n == c->self || weight(n, path, len) <= own)
             continue;
         before++;
@@ -55,11 +54,9 @@ static bool is_first(const struct cluster *c, const struct node *owner, const ch
 {
     size_t len = strlen(path);
     uint64_t own = weight(c->self, path, len);
-    for (struct list *at = c->nodes.next; at != &c->nodes; at = at->next) {
-        const struct node *n = CONTAINER_OF(at, struct node, link);
+    LIST_FOR_EACH (const struct node, n, &c->nodes, link)
         if (n->mod != 0 && n != owner && n != c->self && weight(n, path, len) > own)
             return false;
-    }
     return true;
 }
 
@@ -128,8 +125,7 @@ void adopt_begin(struct cluster *c)
     if (c->full_ms != 0 && !is_due(c, c->full_ms + FULL_MS))
         return;
     size_t room = c->writes.len < AHEAD ? AHEAD - c->writes.len : 0;
-    for (struct list *at = c->nodes.next; at != &c->nodes; at = at->next) {
-        struct node *n = CONTAINER_OF(at, struct node, link);
+    LIST_FOR_EACH (struct node, n, &c->nodes, link) {
         bool has_orphans = n == c->self ? c->n_lost > 0 : n->mod == 0;
         if (n != c->self && n->mod != 0)
             draw(c, n);

@@ -36,8 +36,8 @@ static void nodes_done(void *arg, int code, const char *why, const struct etcd_r
     x->is_asking = false;
     if (!etcd_answered(c, code, why) || x->copy != c->copy.number || c->copy.is_wanted || x->has_node_changed)
         return;
-    for (struct list *at = c->nodes.next; at != &c->nodes; at = at->next)
-        n_live += CONTAINER_OF(at, struct node, link)->mod != 0;
+    LIST_FOR_EACH (struct node, known, &c->nodes, link)
+        n_live += known->mod != 0;
     for (size_t i = 0; i < r->n && is_same; i++) {
         const struct etcd_kv *kv = &r->kvs[i];
         if (kv->key_len - prefix >= sizeof(name) || node_incarnation(kv) == 0)

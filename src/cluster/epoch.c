@@ -58,8 +58,7 @@ const struct etcd_kv *epoch_find(const struct cluster *c, const struct etcd_rang
 /* Revisions of the former epoch say nothing of this etcd. Whatever it has is told again. */
 static void forget_revisions(struct cluster *c)
 {
-    for (struct map_node *n = map_each(&c->keys, NULL); n != NULL; n = map_each(&c->keys, n)) {
-        struct key *k = CONTAINER_OF(n, struct key, node);
+    MAP_FOR_EACH (struct key, k, &c->keys, node) {
         k->mod = -1;
         c->n_lost += !k->is_lost;
         k->is_lost = true;

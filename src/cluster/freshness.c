@@ -10,8 +10,6 @@
  * was restored. */
 #include "cluster/private.h"
 
-#include <string.h>
-
 #define SYNC_MS   2000 /* from the request: then nobody knows */
 #define SYNCS_MAX 4    /* reads for them at a time */
 

@@ -66,9 +66,7 @@ void key_free(struct cluster *c, struct key *k)
 
 void keys_free(struct cluster *c)
 {
-    for (struct map_node *n = map_each(&c->keys, NULL), *next; n != NULL; n = next) {
-        next = map_each(&c->keys, n);
-        free(CONTAINER_OF(n, struct key, node));
-    }
+    MAP_FOR_EACH_SAFE (struct key, key, &c->keys, node)
+        free(key);
     map_fini(&c->keys);
 }

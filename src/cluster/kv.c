@@ -44,12 +44,9 @@ int values_kept(struct store *s, kept_visit *each, void *arg, struct err *e)
 
 static void drop_leaders(struct kept *k)
 {
-    for (struct list *at = k->values.next, *next; at != &k->values; at = next) {
-        struct kept_value *v = CONTAINER_OF(at, struct kept_value, link);
-        next = at->next;
+    LIST_FOR_EACH_SAFE (struct kept_value, v, &k->values, link)
         if (!kept_is_by_all(v->key))
             kept_drop(k, v);
-    }
 }
 
 void values_led(struct cluster *c)

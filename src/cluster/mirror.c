@@ -11,7 +11,6 @@
  * - The first copy came before the node key was ours: then another one tells again what is of our name. */
 #include "cluster/private.h"
 
-#include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
 

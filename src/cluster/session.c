@@ -10,10 +10,6 @@
  * older one is replaced. */
 #include "cluster/private.h"
 
-#include <stdio.h>
-
-#include "cluster/fields.h"
-
 /* A time with something random behind it. That of the start makes a later process have a greater one, and no two are
  * equal. */
 static uint64_t new_incarnation(struct cluster *c, uint64_t ms)

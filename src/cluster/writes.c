@@ -75,12 +75,9 @@ static bool is_haunted(const struct cluster *c, const struct write *w)
 /* Its batch is decided. */
 static void lay(struct cluster *c, const struct batch *b)
 {
-    for (struct list *at = c->ghosts.next, *next; at != &c->ghosts; at = next) {
-        struct write *w = CONTAINER_OF(at, struct write, item.link);
-        next = at->next;
+    LIST_FOR_EACH_SAFE (struct write, w, &c->ghosts, item.link)
         if (w->batch == b)
             item_free(&w->item);
-    }
 }
 
 void write_overtaken(struct cluster *c, struct write *w)
@@ -211,14 +208,11 @@ void batch_decided(struct cluster *c, uint64_t number)
     if (batch == &c->batches)
         return;
     struct batch *b = CONTAINER_OF(batch, struct batch, link);
-    for (struct list *at = b->writes.next, *next; at != &b->writes; at = next) {
-        struct write *w = CONTAINER_OF(at, struct write, item.link);
-        next = at->next;
+    LIST_FOR_EACH_SAFE (struct write, w, &b->writes, item.link)
         if (w->compared == compared(c, w))
             is_lost = true;
         else
             gather(c, w);
-    }
     give_up(c, b);
     if (is_lost)
         copy_want(c, "a change was refused, and no event tells why");
@@ -347,8 +341,8 @@ void writes_fenced(struct cluster *c)
     list_init(&again);
     while (!list_is_empty(&c->batches)) {
         struct batch *b = CONTAINER_OF(c->batches.next, struct batch, link);
-        for (struct list *at = b->writes.next; at != &b->writes; at = at->next)
-            CONTAINER_OF(at, struct write, item.link)->batch = NULL;
+        LIST_FOR_EACH (struct write, w, &b->writes, item.link)
+            w->batch = NULL;
         list_splice(&again, &b->writes);
         decide(c, b);
     }
@@ -377,16 +371,14 @@ static void give_up_late(struct cluster *c, struct list *writes, enum store_news
 void writes_begin(struct cluster *c)
 {
     give_up_late(c, &c->gathered, NEWS_FAILED, too_late);
-    for (struct list *at = c->batches.next; at != &c->batches; at = at->next)
-        give_up_late(c, &CONTAINER_OF(at, struct batch, link)->writes, NEWS_UNDECIDED, unknown);
+    LIST_FOR_EACH (struct batch, batch, &c->batches, link)
+        give_up_late(c, &batch->writes, NEWS_UNDECIDED, unknown);
 }
 
 void writes_free(struct cluster *c)
 {
-    for (struct map_node *n = map_each(&c->writes, NULL), *next; n != NULL; n = next) {
-        next = map_each(&c->writes, n);
-        item_free(&CONTAINER_OF(n, struct write, node)->item);
-    }
+    MAP_FOR_EACH_SAFE (struct write, w, &c->writes, node)
+        item_free(&w->item);
     while (writes_haunt(c))
         item_free(&CONTAINER_OF(c->ghosts.next, struct write, item.link)->item);
     list_splice(&c->batches, &c->unanswered);

@@ -23,6 +23,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/array.h"
 #include "base/must.h"
 
 #define KEPT_MIN    64   /* slots that are there from the beginning and never given back */
@@ -296,14 +297,10 @@ static int feed(struct core *c, const struct event *ev, const struct loop_time *
 
 static void keep_closed(struct core *c, uint64_t session)
 {
-    if (c->closed_n == c->closed_cap) {
-        size_t cap = c->closed_cap == 0 ? 16 : c->closed_cap * 2;
-        uint64_t *closed = realloc(c->closed, cap * sizeof(*closed));
-        if (closed == NULL)
-            return; /* its leases end at their own time */
-        c->closed = closed;
-        c->closed_cap = cap;
-    }
+    uint64_t *closed = array_reserve(c->closed, sizeof(*closed), c->closed_n, &c->closed_cap, 16);
+    if (closed == NULL)
+        return; /* its leases end at their own time */
+    c->closed = closed;
     c->closed[c->closed_n++] = session;
 }
 

@@ -2,8 +2,6 @@
 
 #include "daemon/schema.h"
 
-#include <string.h>
-
 #include "config/option.h"
 #include "etcd/options.h"
 #include "forward/options.h"

@@ -7,9 +7,9 @@
  * So nothing is kept of a client. What can be wrong with a cookie makes it no cookie, never an error. */
 #include "dns/cookie.h"
 
-#include <ctype.h>
 #include <string.h>
 
+#include "base/ascii.h"
 #include "dns/proto.h"
 #include "dns/wire.h"
 
@@ -109,16 +109,11 @@ bool cookie_is_valid(const struct cookie_client *c, const uint8_t cookie[COOKIE_
 
 /* ── the file of secrets ── */
 
-static int digit(char c)
-{
-    return isdigit((unsigned char)c) ? c - '0' : isxdigit((unsigned char)c) ? tolower((unsigned char)c) - 'a' + 10 : -1;
-}
-
 /* The text behind the secret; NULL: there is none at its beginning. */
 static const char *read_secret(const char *text, uint8_t out[COOKIE_SECRET_LEN])
 {
     for (size_t i = 0; i < COOKIE_SECRET_LEN; i++, text += 2) {
-        int high = digit(text[0]), low = high >= 0 ? digit(text[1]) : -1;
+        int high = ascii_hex_value(text[0]), low = high >= 0 ? ascii_hex_value(text[1]) : -1;
         if (low < 0)
             return NULL;
         out[i] = (uint8_t)(high << 4 | low);

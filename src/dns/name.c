@@ -8,12 +8,8 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/ascii.h"
 #include "base/must.h"
-
-static bool is_digit(char c)
-{
-    return c >= '0' && c <= '9';
-}
 
 /* One character of the text at *at, escapes resolved; negative if the escape is not one. */
 static int next_byte(const char **at)
@@ -25,11 +21,11 @@ static int next_byte(const char **at)
     }
     if (p[1] == '\0')
         return -1;
-    if (!is_digit(p[1])) {
+    if (!ascii_is_digit(p[1])) {
         *at = p + 2;
         return (unsigned char)p[1];
     }
-    if (!is_digit(p[2]) || !is_digit(p[3]))
+    if (!ascii_is_digit(p[2]) || !ascii_is_digit(p[3]))
         return -1;
     int value = (p[1] - '0') * 100 + (p[2] - '0') * 10 + (p[3] - '0');
     *at = p + 4;

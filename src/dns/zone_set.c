@@ -10,6 +10,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/array.h"
 #include "base/list.h"
 
 #define CNAME_LINKS_MAX 8 /* followed at most so many times */
@@ -49,14 +50,10 @@ void zone_records_fini(struct zone_records *r)
 
 int zone_records_add(struct zone_records *r, const struct zone_record *record, const void *rdata)
 {
-    if (r->n == r->cap) {
-        size_t cap = r->cap != 0 ? r->cap * 2 : 32;
-        struct zone_record *items = realloc(r->items, cap * sizeof(*items));
-        if (items == NULL)
-            return ERR_NOMEM;
-        r->items = items;
-        r->cap = cap;
-    }
+    struct zone_record *items = array_reserve(r->items, sizeof(*items), r->n, &r->cap, 32);
+    if (items == NULL)
+        return ERR_NOMEM;
+    r->items = items;
     size_t wire_at = r->wire.len;
     buf_append(&r->wire, rdata, record->len);
     if (r->wire.failed)

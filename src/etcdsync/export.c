@@ -41,11 +41,9 @@ void export_key_free(struct export *x, struct export_key *k)
 
 static struct export_key *find(const struct export *x, const char *key, size_t len, uint64_t hash)
 {
-    for (struct map_node *n = map_first(&x->keys, hash); n != NULL; n = map_next(n)) {
-        struct export_key *k = CONTAINER_OF(n, struct export_key, node);
+    MAP_FOR_EACH_HASH (struct export_key, k, &x->keys, node, hash)
         if (k->len == len && memcmp(k->key, key, len) == 0)
             return k;
-    }
     return NULL;
 }
 
@@ -161,10 +159,8 @@ static void forget(struct export *x)
     x->lease_ms = 0;
     x->has_taken_over = false;
     memset(x->batch, 0, sizeof(x->batch));
-    for (struct map_node *n = map_each(&x->keys, NULL), *next; n != NULL; n = next) {
-        next = map_each(&x->keys, n);
-        export_key_free(x, CONTAINER_OF(n, struct export_key, node));
-    }
+    MAP_FOR_EACH_SAFE (struct export_key, key, &x->keys, node)
+        export_key_free(x, key);
 }
 
 int export_new(const struct export_options *o, const struct export_sink *sink, struct registry *registry,
@@ -212,7 +208,7 @@ void export_turn(struct export *x, bool is_writer, uint64_t now_ms)
         begin_walk(x);
     walk(x);
     if (is_writer)
-        export_write(x);
+        export_write_due(x);
 }
 
 uint64_t export_next_ms(const struct export *x)

@@ -87,19 +87,11 @@ static void add_endpoint(const struct description *d, struct buf *out)
     buf_puts(out, "\",\"Metadata\":null}");
 }
 
-static const char *find_text(const struct description *d)
-{
-    for (size_t i = 0; i < d->n_meta; i++)
-        if (strcmp(d->more->meta[i].key, "text") == 0)
-            return d->more->meta[i].value;
-    return NULL;
-}
-
 /* The ttl must be there: without it CoreDNS takes the number of the key's lease for one. */
 static void add_skydns(const struct description *d, uint32_t ttl_s, struct buf *out)
 {
     char address[ADDRESS_TEXT_MAX];
-    const char *text = find_text(d);
+    const char *text = description_meta(d, "text");
     unsigned priority = d->priority + SKYDNS_PRIORITY; /* CoreDNS keeps 16 bits of it */
     struct json j = json_begin(out, false);
     json_open(&j, NULL, '{');

@@ -58,7 +58,7 @@ void export_key_settle(struct export *x, struct export_key *k);
 void export_key_free(struct export *x, struct export_key *k);
 
 /* export_write.c */
-void export_write(struct export *x);
+void export_write_due(struct export *x);
 uint64_t export_write_ms(const struct export *x);
 
 #endif

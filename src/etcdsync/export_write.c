@@ -17,8 +17,6 @@
  * last has it, as its lease tells; the other one writes when it is gone. */
 #include "etcdsync/export_private.h"
 
-#include <string.h>
-
 #define CALL_MS   5000
 #define PAUSE_MS  1000 /* after something has failed */
 #define LOOK_MS   60000
@@ -242,7 +240,7 @@ static void send_batch(struct export *x)
     x->etcd->vtable->txn(x->etcd, &(struct etcd_txn){.then = ops, .n_then = n}, CALL_MS, on_written, x);
 }
 
-void export_write(struct export *x)
+void export_write_due(struct export *x)
 {
     keep(x);
     keep_former(x);

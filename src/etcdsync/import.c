@@ -70,9 +70,9 @@ static uint64_t hash_of(const struct import *m, const struct name *name)
 /* The key that has this instance; NULL: none. */
 static struct import_key *find_owner(const struct import *m, const struct name *name, uint64_t hash)
 {
-    for (struct map_node *n = map_first(&m->places, hash); n != NULL; n = map_next(n))
-        if (has_name(&CONTAINER_OF(n, struct import_key, place)->instance, name))
-            return CONTAINER_OF(n, struct import_key, place);
+    MAP_FOR_EACH_HASH (struct import_key, key, &m->places, place, hash)
+        if (has_name(&key->instance, name))
+            return key;
     return NULL;
 }
 
@@ -149,11 +149,9 @@ bool import_made(const struct registry *r, const struct instance *i)
 
 static struct import_key *find_key(const struct import_range *r, const struct etcd_kv *kv, uint64_t hash)
 {
-    for (struct map_node *n = map_first(&r->import->keys, hash); n != NULL; n = map_next(n)) {
-        struct import_key *k = CONTAINER_OF(n, struct import_key, node);
+    MAP_FOR_EACH_HASH (struct import_key, k, &r->import->keys, node, hash)
         if (k->range == r && k->len == kv->key_len && memcmp(k->key, kv->key, k->len) == 0)
             return k;
-    }
     return NULL;
 }
 
@@ -264,10 +262,8 @@ void import_free(struct import *m)
         return;
     for (size_t i = 0; i < m->options.n_sources; i++)
         import_unfollow(&m->ranges[i]);
-    for (struct map_node *n = map_each(&m->keys, NULL), *next; n != NULL; n = next) {
-        next = map_each(&m->keys, n);
-        free_key(CONTAINER_OF(n, struct import_key, node));
-    }
+    MAP_FOR_EACH_SAFE (struct import_key, key, &m->keys, node)
+        free_key(key);
     map_fini(&m->keys);
     map_fini(&m->places);
     free(m);
@@ -276,11 +272,9 @@ void import_free(struct import *m)
 static void retry(struct import *m)
 {
     m->retry_ms = UINT64_MAX;
-    for (struct map_node *n = map_each(&m->keys, NULL); n != NULL; n = map_each(&m->keys, n)) {
-        struct import_key *k = CONTAINER_OF(n, struct import_key, node);
+    MAP_FOR_EACH (struct import_key, k, &m->keys, node)
         if (k->instance.desc != NULL && !k->is_placed && place(k) == ERR_NOMEM)
             retry_soon(m);
-    }
 }
 
 void import_turn(struct import *m, uint64_t now_ms)

@@ -213,8 +213,8 @@ static int plan_sync(struct health *h, struct instance *i, uint64_t now_ms)
 static int service_sync(struct health *h, struct service *s, uint64_t now_ms)
 {
     int rc = 0;
-    for (struct list *at = s->ordered.next; at != &s->ordered; at = at->next)
-        if (plan_sync(h, CONTAINER_OF(at, struct instance, link), now_ms) != 0)
+    LIST_FOR_EACH (struct instance, instance, &s->ordered, link)
+        if (plan_sync(h, instance, now_ms) != 0)
             rc = ERR_NOMEM;
     return rc;
 }

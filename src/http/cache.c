@@ -61,8 +61,8 @@ uint64_t http_cache_version(const struct service *s, uint64_t index)
     if (s == NULL)
         return version;
     version = hash_mix(version ^ s->is_guarded, HASH_C2);
-    for (struct list *at = s->ordered.next; at != &s->ordered; at = at->next) {
-        const struct instance_checks *checks = CONTAINER_OF(at, struct instance, link)->checks;
+    LIST_FOR_EACH (struct instance, instance, &s->ordered, link) {
+        const struct instance_checks *checks = instance->checks;
         for (uint16_t k = 0; checks != NULL && k < checks->n; k++) {
             const char *output = checks->states[k].output;
             version = hash_mix(version ^ checks->states[k].status, HASH_C1);

@@ -8,10 +8,7 @@
  * What can go wrong: a name of this server that it does not know. Then it says what to configure. */
 #include "http/origin.h"
 
-#include <stdio.h>
 #include <strings.h>
-
-#include "http/tokens.h"
 
 /* `name` without a final dot. */
 static bool is_ours(const struct http_server *s, const char *text)

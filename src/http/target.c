@@ -7,14 +7,7 @@
 
 #include <string.h>
 
-static int hex(char c)
-{
-    if (c >= '0' && c <= '9')
-        return c - '0';
-    if (c >= 'a' && c <= 'f')
-        return c - 'a' + 10;
-    return c >= 'A' && c <= 'F' ? c - 'A' + 10 : -1;
-}
+#include "base/ascii.h"
 
 /* In place: the result is never longer. In a query '+' is a blank. */
 static int decode(char *text, bool is_query)
@@ -25,7 +18,7 @@ static int decode(char *text, bool is_query)
             *to++ = is_query && *at == '+' ? ' ' : *at;
             continue;
         }
-        int high = hex(at[1]), low = high < 0 ? -1 : hex(at[2]);
+        int high = ascii_hex_value(at[1]), low = high < 0 ? -1 : ascii_hex_value(at[2]);
         if (low < 0 || high + low == 0)
             return ERR_BADARG;
         *to++ = (char)(16 * high + low);

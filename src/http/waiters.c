@@ -34,11 +34,9 @@ void http_waiters_fini(struct http_waiters *w)
 
 static struct http_group *find(const struct http_waiters *w, const char *name, uint64_t hash)
 {
-    for (struct map_node *n = map_first(&w->groups, hash); n != NULL; n = map_next(n)) {
-        struct http_group *g = CONTAINER_OF(n, struct http_group, node);
+    MAP_FOR_EACH_HASH (struct http_group, g, &w->groups, node, hash)
         if (strcmp(g->name, name) == 0)
             return g;
-    }
     return NULL;
 }
 

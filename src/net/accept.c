@@ -20,13 +20,11 @@ struct listener {
 
 static void listen_or_not(struct listeners *l, bool listens)
 {
-    for (struct list *at = l->all.next; at != &l->all; at = at->next) {
-        struct listener *one = CONTAINER_OF(at, struct listener, link);
+    LIST_FOR_EACH (struct listener, one, &l->all, link)
         if (listens)
             ev_io_start(l->loop, &one->io);
         else
             ev_io_stop(l->loop, &one->io);
-    }
 }
 
 static void keep_spare(struct listeners *l)

@@ -18,6 +18,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/ascii.h"
 #include "base/must.h"
 
 #define PREFIX       5          /* compressed or not, and the length of the message */
@@ -217,20 +218,14 @@ static struct grpc_call *call_of(nghttp2_session *h2, int32_t stream)
     return nghttp2_session_get_stream_user_data(h2, stream);
 }
 
-static unsigned hex(uint8_t c)
-{
-    unsigned letter = (c | 0x20u) - 'a';
-    return c >= '0' && c <= '9' ? c - (unsigned)'0' : letter < 6 ? letter + 10 : 16;
-}
-
 /* grpc-message is percent-encoded; what is not printable does not get into texts for people. */
 static void take_text(char out[ERR_TEXT_MAX], const uint8_t *text, size_t len)
 {
     size_t n = 0;
     for (size_t i = 0; i < len && n + 1 < ERR_TEXT_MAX; i++) {
         unsigned c = text[i];
-        if (c == '%' && i + 2 < len && hex(text[i + 1]) < 16 && hex(text[i + 2]) < 16) {
-            c = hex(text[i + 1]) << 4 | hex(text[i + 2]);
+        if (c == '%' && i + 2 < len && ascii_hex_value(text[i + 1]) >= 0 && ascii_hex_value(text[i + 2]) >= 0) {
+            c = (unsigned)(ascii_hex_value(text[i + 1]) << 4 | ascii_hex_value(text[i + 2]));
             i += 2;
         }
         out[n++] = c < 0x20 || c == 0x7f ? ' ' : (char)c;

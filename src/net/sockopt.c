@@ -1,9 +1,7 @@
 /* Options that are the same on accepted and on made connections. */
 #include "net/sockopt.h"
 
-#include <netinet/in.h>
 #include <netinet/tcp.h>
-#include <sys/socket.h>
 
 #define KEEPALIVE_IDLE_S     60
 #define KEEPALIVE_INTERVAL_S 15

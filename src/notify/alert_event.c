@@ -9,7 +9,6 @@
  * If there is none for its end it stays, as unsure, until it is compared with the registry (notices_settle). */
 #include "notify/alert_event.h"
 
-#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 

@@ -93,11 +93,9 @@ struct problem *problems_find(const struct problems *ps, const char *service, co
 {
     char key[KEY_MAX];
     size_t len = make_key(service, subject, key);
-    for (struct map_node *n = map_first(&ps->by_key, hash_bytes(key, len, ps->hash_key)); n != NULL; n = map_next(n)) {
-        struct problem *p = CONTAINER_OF(n, struct problem, by_key);
+    MAP_FOR_EACH_HASH (struct problem, p, &ps->by_key, by_key, hash_bytes(key, len, ps->hash_key))
         if (strcmp(p->key, key) == 0)
             return p;
-    }
     return NULL;
 }
 

@@ -20,11 +20,9 @@ bool notify_matches(const char *pattern, const char *name)
 
 static struct silence *find(const struct notify *n, const char *folded)
 {
-    for (struct list *at = n->silences.next; at != &n->silences; at = at->next) {
-        struct silence *s = CONTAINER_OF(at, struct silence, link);
+    LIST_FOR_EACH (struct silence, s, &n->silences, link)
         if (strcmp(s->service, folded) == 0)
             return s;
-    }
     return NULL;
 }
 
@@ -115,9 +113,7 @@ void silence_recall(struct notify *n, const char *service, const char *value, si
 
 void silences_turn(struct notify *n, const struct loop_time *t)
 {
-    for (struct list *at = n->silences.next, *next; at != &n->silences; at = next) {
-        struct silence *s = CONTAINER_OF(at, struct silence, link);
-        next = at->next;
+    LIST_FOR_EACH_SAFE (struct silence, s, &n->silences, link) {
         if (s->until_us > t->wall_us)
             continue;
         if (n->is_leader)
@@ -131,11 +127,9 @@ bool silence_covers(const struct notify *n, const struct problem *p)
 {
     char service[SERVICE_NAME_MAX + 1];
     snprintf(service, sizeof(service), "%.*s", (int)strcspn(p->key, "/"), p->key);
-    for (struct list *at = n->silences.next; at != &n->silences; at = at->next) {
-        const struct silence *s = CONTAINER_OF(at, struct silence, link);
+    LIST_FOR_EACH (const struct silence, s, &n->silences, link)
         if (s->is_pattern ? fnmatch(s->service, service, 0) == 0 : strcmp(s->service, service) == 0)
             return true;
-    }
     return false;
 }
 

@@ -1,5 +1,4 @@
 /* What was worth telling somebody, and for which services nobody is to be told for a while: EVENTS and SILENCE. */
-#include <string.h>
 
 #include "base/duration.h"
 #include "notify/alert_event.h"

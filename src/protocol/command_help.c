@@ -4,7 +4,6 @@
 #include <fnmatch.h>
 #include <stdarg.h>
 #include <stdio.h>
-#include <string.h>
 
 #include "protocol/command_private.h"
 

@@ -3,7 +3,6 @@
  * field name (flat arrays in RESP2), so that later fields do not move earlier ones.
  *
  * What can go wrong: nobody is there to be picked, or there is no memory to begin a list. */
-#include <string.h>
 
 #include "protocol/command_private.h"
 #include "protocol/listing.h"

@@ -1,7 +1,6 @@
 /* The verbs that change the registry. Each turns its words into an event; the registry checks names and answers by an
  * effect (command_reply.c). What is checked here is what the registry never sees: keywords, numbers, durations. */
 #include <stdio.h>
-#include <string.h>
 
 #include "base/duration.h"
 #include "base/nearest.h"

@@ -14,6 +14,8 @@
 #include <stdbool.h>
 #include <string.h>
 
+#include "base/ascii.h"
+
 #define HEADER_MAX 24 /* bytes of "*N\r\n" or "$L\r\n" at most */
 
 void resp_request_init(struct resp_request *rq)
@@ -123,22 +125,14 @@ static bool is_blank(char c)
     return c == ' ' || c == '\t';
 }
 
-static int hex_digit(char c)
-{
-    if (c >= '0' && c <= '9')
-        return c - '0';
-    c |= 0x20;
-    return c >= 'a' && c <= 'f' ? c - 'a' + 10 : -1;
-}
-
 /* A backslash inside double quotes; `s` is behind it and *s exists. Returns the bytes used. */
 static size_t unescape(const char *s, const char *end, char *out)
 {
     static const char from[] = "nrtba", to[] = "\n\r\t\b\a";
     const char *named = *s == '\0' ? NULL : strchr(from, *s);
 
-    if (*s == 'x' && end - s >= 3 && hex_digit(s[1]) >= 0 && hex_digit(s[2]) >= 0) {
-        *out = (char)(hex_digit(s[1]) * 16 + hex_digit(s[2]));
+    if (*s == 'x' && end - s >= 3 && ascii_hex_value(s[1]) >= 0 && ascii_hex_value(s[2]) >= 0) {
+        *out = (char)(ascii_hex_value(s[1]) * 16 + ascii_hex_value(s[2]));
         return 3;
     }
     *out = named != NULL ? to[named - from] : *s;

@@ -11,8 +11,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/array.h"
 #include "base/json.h"
-#include "base/list.h"
 #include "notify/alert_event.h"
 
 #define SCAN_MAX     4096 /* changes looked at per call: most may be of other services */
@@ -127,14 +127,10 @@ int watch_subscribe(struct watch *w, const char *name, bool is_pattern)
         return 0;
     if (w->n_channels == WATCH_CHANNELS_MAX)
         return ERR_LIMIT;
-    if (w->n_channels == w->cap) {
-        size_t cap = w->cap == 0 ? 4 : w->cap * 2;
-        struct subscription *channels = realloc(w->channels, cap * sizeof(*channels));
-        if (channels == NULL)
-            return ERR_NOMEM;
-        w->channels = channels;
-        w->cap = cap;
-    }
+    struct subscription *channels = array_reserve(w->channels, sizeof(*channels), w->n_channels, &w->cap, 4);
+    if (channels == NULL)
+        return ERR_NOMEM;
+    w->channels = channels;
     char *text = malloc(2 * len);
     if (text == NULL)
         return ERR_NOMEM;

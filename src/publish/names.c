@@ -41,8 +41,8 @@ void pub_name_changed(struct publisher *p, struct pub_name *n)
 void pub_service_mark_all(struct publisher *p, struct pub_service *s)
 {
     pub_name_mark(p, s->self);
-    for (struct list *at = s->names.next; at != &s->names; at = at->next)
-        pub_name_mark(p, CONTAINER_OF(at, struct pub_name, link));
+    LIST_FOR_EACH (struct pub_name, name, &s->names, link)
+        pub_name_mark(p, name);
 }
 
 /* ── names ── */
@@ -59,11 +59,9 @@ struct pub_name *pub_name_find(const struct publisher *p, const struct pub_servi
     if (list_is_empty(&s->names))
         return NULL;
     uint64_t hash = name_hash(p, s, kind, label, is_udp);
-    for (struct map_node *at = map_first(&p->names, hash); at != NULL; at = map_next(at)) {
-        struct pub_name *n = CONTAINER_OF(at, struct pub_name, node);
+    MAP_FOR_EACH_HASH (struct pub_name, n, &p->names, node, hash)
         if (n->service == s && n->kind == kind && n->is_udp == is_udp && strcmp(n->label, label) == 0)
             return n;
-    }
     return NULL;
 }
 
@@ -304,11 +302,9 @@ int pub_instance_attach(struct publisher *p, struct pub_service *s, struct insta
 static struct pub_service *service_find(const struct publisher *p, const char *folded)
 {
     uint64_t hash = hash_bytes(folded, strlen(folded), p->key);
-    for (struct map_node *at = map_first(&p->services, hash); at != NULL; at = map_next(at)) {
-        struct pub_service *s = CONTAINER_OF(at, struct pub_service, node);
+    MAP_FOR_EACH_HASH (struct pub_service, s, &p->services, node, hash)
         if (strcmp(s->folded, folded) == 0)
             return s;
-    }
     return NULL;
 }
 

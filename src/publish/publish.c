@@ -14,8 +14,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/clock.h"
 #include "base/hash.h"
-#include "base/must.h"
 #include "dns/reverse.h"
 
 #define RETRY_MS 100
@@ -59,9 +59,7 @@ void publisher_free(struct publisher *p)
 {
     if (p == NULL)
         return;
-    for (struct map_node *at = map_each(&p->services, NULL), *next; at != NULL; at = next) {
-        next = map_each(&p->services, at);
-        struct pub_service *s = CONTAINER_OF(at, struct pub_service, node);
+    MAP_FOR_EACH_SAFE (struct pub_service, s, &p->services, node) {
         struct list *head = s->service != NULL ? &s->service->ordered : NULL;
         for (struct list *i = head != NULL ? head->next : NULL; i != head; i = i->next)
             pub_instance_detach(p, s, CONTAINER_OF(i, struct instance, link),
@@ -126,8 +124,8 @@ static void effect_service(struct publisher *p, struct pub_service *s)
         return;
     }
     pub_name_changed(p, s->self);
-    for (struct list *at = s->names.next; at != &s->names; at = at->next)
-        pub_name_changed(p, CONTAINER_OF(at, struct pub_name, link));
+    LIST_FOR_EACH (struct pub_name, name, &s->names, link)
+        pub_name_changed(p, name);
 }
 
 static void effect_change(struct publisher *p, const struct effect *x)
@@ -213,8 +211,8 @@ static void service_rest(struct publisher *p, struct pub_service *s)
         return;
     list_remove(&s->dirty_link);
     list_push(&p->resting, &s->dirty_link);
-    for (struct list *at = s->dirty.next; at != &s->dirty; at = at->next) {
-        uint64_t rest_ms = CONTAINER_OF(at, struct pub_name, dirty)->hot->rest_ms;
+    LIST_FOR_EACH (struct pub_name, name, &s->dirty, dirty) {
+        uint64_t rest_ms = name->hot->rest_ms;
         p->resting_ms = rest_ms < p->resting_ms ? rest_ms : p->resting_ms;
     }
 }
@@ -231,9 +229,7 @@ static int service_flush(struct publisher *p, struct world *w, struct pub_servic
 {
     int rc = s->needs_sync ? service_sync(p, s) : 0;
     for (int rank = 0; rank < 3 && rc == 0; rank++) {
-        for (struct list *at = s->dirty.next, *next; at != &s->dirty; at = next) {
-            next = at->next;
-            struct pub_name *n = CONTAINER_OF(at, struct pub_name, dirty);
+        LIST_FOR_EACH_SAFE (struct pub_name, n, &s->dirty, dirty) {
             if (name_rank(n) != rank || is_resting(p, n))
                 continue;
             rc = pub_name_place(p, w, n, n->places);
@@ -278,15 +274,10 @@ static bool has_marked(const struct publisher *p)
     return p->needs_sync || !list_is_empty(&p->dirty) || !list_is_empty(&p->reverse.marked);
 }
 
-static uint64_t sooner(uint64_t a, uint64_t b)
-{
-    return a < b ? a : b;
-}
-
 /* When something that was asked for may be forgotten. */
 static uint64_t next_end_ms(const struct publisher *p)
 {
-    return sooner(pub_cool_next_ms(p), pub_reverse_next_ms(p));
+    return clock_earlier(pub_cool_next_ms(p), pub_reverse_next_ms(p));
 }
 
 /* Is there something to build, and too much that could not be freed? */
@@ -339,8 +330,8 @@ uint64_t publish_next_ms(const struct publisher *p)
 {
     if (has_marked(p) || p->has_wants || p->retry_ms != 0)
         return p->retry_ms;
-    uint64_t look_ms = sooner(wheel_next_ms(&p->bounds), pub_spilling_next_ms(p));
-    return sooner(sooner(look_ms, next_end_ms(p)), p->resting_ms);
+    uint64_t look_ms = clock_earlier(wheel_next_ms(&p->bounds), pub_spilling_next_ms(p));
+    return clock_earlier(clock_earlier(look_ms, next_end_ms(p)), p->resting_ms);
 }
 
 uint64_t publish_visits(const struct publisher *p)
@@ -358,12 +349,11 @@ void publish_counts(const struct publisher *p, struct publish_counts *out)
 static bool each_name(struct publisher *p, bool (*each)(struct publisher *p, struct world *w, struct pub_name *n),
                       struct world *w)
 {
-    for (struct map_node *at = map_each(&p->services, NULL); at != NULL; at = map_each(&p->services, at)) {
-        struct pub_service *s = CONTAINER_OF(at, struct pub_service, node);
+    MAP_FOR_EACH (struct pub_service, s, &p->services, node) {
         if (!each(p, w, s->self))
             return false;
-        for (struct list *n = s->names.next; n != &s->names; n = n->next)
-            if (!each(p, w, CONTAINER_OF(n, struct pub_name, link)))
+        LIST_FOR_EACH (struct pub_name, name, &s->names, link)
+            if (!each(p, w, name))
                 return false;
     }
     return true;

@@ -209,16 +209,14 @@ static void forget(struct pub_name *n)
 
 void pub_regions_forget(struct publisher *p)
 {
-    for (struct list *at = p->hot.next; at != &p->hot; at = at->next) {
-        struct pub_hot *hot = CONTAINER_OF(at, struct pub_hot, link);
+    LIST_FOR_EACH (struct pub_hot, hot, &p->hot, link) {
         pub_spilling_forget(p, hot);
         hot->regions = 0;
     }
-    for (struct map_node *at = map_each(&p->services, NULL); at != NULL; at = map_each(&p->services, at)) {
-        struct pub_service *s = CONTAINER_OF(at, struct pub_service, node);
+    MAP_FOR_EACH (struct pub_service, s, &p->services, node) {
         forget(s->self);
-        for (struct list *n = s->names.next; n != &s->names; n = n->next)
-            forget(CONTAINER_OF(n, struct pub_name, link));
+        LIST_FOR_EACH (struct pub_name, name, &s->names, link)
+            forget(name);
     }
 }
 

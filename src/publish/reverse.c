@@ -73,8 +73,7 @@ static bool has_address(const struct description *d, const struct reverse_addres
 
 static struct pub_reverse *find(const struct publisher *p, const struct reverse_address *a)
 {
-    for (struct map_node *at = map_first(&p->reverse.names, a->hash); at != NULL; at = map_next(at)) {
-        struct pub_reverse *r = CONTAINER_OF(at, struct pub_reverse, node);
+    MAP_FOR_EACH_HASH (struct pub_reverse, r, &p->reverse.names, node, a->hash) {
         struct reverse_address own = address_read(p, &r->name);
         if (own.len == a->len && memcmp(own.bytes, a->bytes, a->len) == 0)
             return r;

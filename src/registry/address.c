@@ -4,17 +4,9 @@
 #include <arpa/inet.h>
 #include <string.h>
 
+#include "base/ascii.h"
+
 #define LABEL_MAX 63
-
-static bool is_digit(char c)
-{
-    return c >= '0' && c <= '9';
-}
-
-static bool is_letter(char c)
-{
-    return (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z');
-}
 
 static bool is_inner(char c)
 {
@@ -25,7 +17,7 @@ static bool is_inner(char c)
 static size_t label_len(const char *at)
 {
     size_t len = 0;
-    while (is_letter(at[len]) || is_digit(at[len]) || is_inner(at[len]))
+    while (ascii_is_letter(at[len]) || ascii_is_digit(at[len]) || is_inner(at[len]))
         len++;
     return len > LABEL_MAX || (len > 0 && (is_inner(at[0]) || is_inner(at[len - 1]))) ? 0 : len;
 }

@@ -56,8 +56,7 @@ void registry_walk_skip(struct registry_cursor *c)
 
 void cursors_leave(struct registry *r, const struct list *node)
 {
-    for (struct list *at = r->cursors.next; at != &r->cursors; at = at->next) {
-        struct registry_cursor *c = CONTAINER_OF(at, struct registry_cursor, link);
+    LIST_FOR_EACH (struct registry_cursor, c, &r->cursors, link) {
         if (c->instance == node)
             c->instance = node->prev;
         if (c->service == node) {

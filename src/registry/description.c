@@ -544,10 +544,15 @@ char *description_target(const struct description *d, const struct host_addresse
     return out;
 }
 
+const char *description_meta(const struct description *d, const char *key)
+{
+    for (uint16_t i = 0; i < d->n_meta; i++)
+        if (strcmp(d->more->meta[i].key, key) == 0)
+            return d->more->meta[i].value;
+    return NULL;
+}
+
 bool description_is_imported(const struct description *d)
 {
-    for (size_t i = 0; i < d->n_meta; i++)
-        if (strcmp(d->more->meta[i].key, META_ETCD_KEY) == 0)
-            return true;
-    return false;
+    return description_meta(d, META_ETCD_KEY) != NULL;
 }

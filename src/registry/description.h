@@ -119,6 +119,8 @@ void description_unref(struct description *d); /* NULL is allowed */
 bool description_is_same(const struct description *a, const struct description *b);
 bool description_is_same_but_lease(const struct description *a, const struct description *b);
 bool description_is_imported(const struct description *d); /* it has the metadata META_ETCD_KEY */
+/* Returns the metadata value for `key`, which `d` owns, or NULL if there is none. */
+const char *description_meta(const struct description *d, const char *key);
 bool description_is_same_place(const struct description *a, const struct description *b); /* addresses or host, port */
 /* Never returns NULL: without has_extra, all members are 0. */
 const struct description_extra *description_extra(const struct description *d);

@@ -19,8 +19,6 @@
 
 #include <stdlib.h>
 
-#include "base/must.h"
-
 int guard_new(struct service_entry *s, struct guard **out)
 {
     struct guard *g = calloc(1, sizeof(*g));

@@ -5,12 +5,9 @@
 
 #include <string.h>
 
-#define LABEL_MAX 63 /* RFC 1035 section 2.3.4 */
+#include "base/ascii.h"
 
-static bool is_alnum(char c)
-{
-    return (c >= '0' && c <= '9') || (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z');
-}
+#define LABEL_MAX 63 /* RFC 1035 section 2.3.4 */
 
 char *label_fold(const char *in, char *out)
 {
@@ -28,10 +25,10 @@ char *label_fold(const char *in, char *out)
 static bool is_name(const char *s, size_t max, const char *inner)
 {
     size_t len = strnlen(s, max + 1);
-    if (len == 0 || len > max || !is_alnum(s[0]) || !is_alnum(s[len - 1]))
+    if (len == 0 || len > max || !ascii_is_alnum(s[0]) || !ascii_is_alnum(s[len - 1]))
         return false;
     for (size_t i = 1; i + 1 < len; i++)
-        if (!is_alnum(s[i]) && strchr(inner, s[i]) == NULL)
+        if (!ascii_is_alnum(s[i]) && strchr(inner, s[i]) == NULL)
             return false;
     return true;
 }

@@ -10,7 +10,7 @@
  * renewed. */
 #include "registry/private.h"
 
-#include "base/must.h"
+#include "base/clock.h"
 
 #define DRIFT_PARTS 1000 /* clocks of two nodes drift apart by less than one part of these */
 
@@ -110,11 +110,6 @@ int renew_start(struct registry *r, struct op *op, uint64_t now_ms, struct effec
 
 /* ── the timer of an entry ── */
 
-static uint64_t earlier(uint64_t a, uint64_t b)
-{
-    return a < b ? a : b;
-}
-
 static uint64_t later(uint64_t a, uint64_t b)
 {
     return a > b ? a : b;
@@ -126,14 +121,14 @@ static uint64_t due_ms(const struct entry *e, uint64_t now_ms)
         return now_ms;
     if (!entry_is_registered(e)) {
         uint64_t end = later(e->pub.deadline_ms, now_ms); /* of its hold */
-        return e->is_place_due ? earlier(e->retry_ms, end) : end;
+        return e->is_place_due ? clock_earlier(e->retry_ms, end) : end;
     }
     if (entry_wanted_state(e, now_ms) != e->pub.state)
-        return earlier(now_ms, e->pub.deadline_ms); /* a cut may come after it: the wheel is not to add a tick */
+        return clock_earlier(now_ms, e->pub.deadline_ms); /* a cut may come after it: the wheel is not to add a tick */
     uint64_t end = instance_state_end_ms(&e->pub);
-    end = e->pub.state == STATE_LOST ? later(end, e->retry_ms) : earlier(end, e->pub.deadline_ms);
+    end = e->pub.state == STATE_LOST ? later(end, e->retry_ms) : clock_earlier(end, e->pub.deadline_ms);
     uint64_t other = later(e->is_unsaved || e->is_place_due ? 0 : remove_due_ms(e), e->retry_ms);
-    return earlier(checks_due_ms(e), earlier(end, other));
+    return clock_earlier(checks_due_ms(e), clock_earlier(end, other));
 }
 
 uint64_t entry_due_ms(const struct entry *e, uint64_t now_ms)

@@ -116,8 +116,8 @@ static int plan_states(struct policy_plan *p)
     p->states = calloc(n, sizeof(struct instance_checks *));
     if (p->states == NULL)
         return ERR_NOMEM;
-    for (struct list *at = p->service->pub.ordered.next; at != &p->service->pub.ordered; at = at->next) {
-        if (!uses_service_check(entry_of(CONTAINER_OF(at, struct instance, link))))
+    LIST_FOR_EACH (struct instance, instance, &p->service->pub.ordered, link) {
+        if (!uses_service_check(entry_of(instance)))
             continue;
         if (checks_room(p->check, &p->states[p->n_states]) != 0)
             return ERR_NOMEM;
@@ -209,8 +209,8 @@ static void replace_checks(struct registry *r, struct policy_plan *p, uint64_t n
 {
     struct service_entry *s = p->service;
     size_t n = 0;
-    for (struct list *at = s->pub.ordered.next; at != &s->pub.ordered; at = at->next) {
-        struct entry *e = entry_of(CONTAINER_OF(at, struct instance, link));
+    LIST_FOR_EACH (struct instance, instance, &s->pub.ordered, link) {
+        struct entry *e = entry_of(instance);
         if (!uses_service_check(e))
             continue;
         replace_check(r, e, p->check, p->check != NULL ? p->states[n++] : NULL, now_ms);
@@ -245,8 +245,8 @@ static void replace_guard(struct registry *r, struct policy_plan *p, bool is_thr
     }
     if (s->guard != NULL)
         guard_configured(r, s, is_threshold_new, now_ms, out);
-    for (struct list *at = s->pub.ordered.next; at != &s->pub.ordered; at = at->next)
-        entry_arm(r, entry_of(CONTAINER_OF(at, struct instance, link)), now_ms);
+    LIST_FOR_EACH (struct instance, instance, &s->pub.ordered, link)
+        entry_arm(r, entry_of(instance), now_ms);
 }
 
 static void carry_out(struct registry *r, struct policy_plan *p, uint64_t now_ms, struct effects *out)
@@ -348,8 +348,7 @@ int registry_reserve(struct registry *r, const char *const *names, size_t n, uin
         return rc;
     reserved_free(&r->reserved);
     r->reserved = reserved;
-    for (struct list *at = r->order.next; at != &r->order; at = at->next) {
-        struct service_entry *s = CONTAINER_OF(at, struct service_entry, link);
+    LIST_FOR_EACH (struct service_entry, s, &r->order, link) {
         bool is_hidden = is_reserved(r, s->pub.name, NULL);
         if (is_hidden == s->pub.is_hidden)
             continue;

@@ -8,11 +8,9 @@
 #include "registry/private.h"
 
 #include <inttypes.h>
-#include <stdlib.h>
 #include <string.h>
 
 #include "base/duration.h"
-#include "base/must.h"
 
 /* ── validation ── */
 

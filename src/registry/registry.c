@@ -5,7 +5,6 @@
 #include "registry/private.h"
 
 #include <stdlib.h>
-#include <string.h>
 
 #include "base/must.h"
 
@@ -76,10 +75,8 @@ static void free_entries(struct registry *r)
 {
     if (r->instances.buckets == NULL) /* never came to be */
         return;
-    for (struct map_node *n = map_each(&r->instances, NULL), *next; n != NULL; n = next) {
-        next = map_each(&r->instances, n);
-        free_entry_and_ops(r, entry_of(CONTAINER_OF(n, struct instance, node)));
-    }
+    MAP_FOR_EACH_SAFE (struct instance, instance, &r->instances, node)
+        free_entry_and_ops(r, entry_of(instance));
 }
 
 void registry_free(struct registry *r)

@@ -242,8 +242,8 @@ static int resumed(struct registry *r, uint64_t now_ms, struct effects *out)
     r->resumed_ms = now_ms;
     if (!r->has_gap)
         return 0;
-    for (struct list *at = r->order.next; at != &r->order; at = at->next)
-        guard_follow(r, CONTAINER_OF(at, struct service_entry, link), true, now_ms, out);
+    LIST_FOR_EACH (struct service_entry, entry, &r->order, link)
+        guard_follow(r, entry, true, now_ms, out);
     close_gap(r, out);
     return 0;
 }

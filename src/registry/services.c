@@ -39,8 +39,8 @@ bool is_reserved(const struct registry *r, const char *service, const char *id)
     }
     len += fold_name(service, name + len);
     uint64_t hash = name_hash(r, name, len);
-    for (struct map_node *n = map_first(&r->reserved, hash); n != NULL; n = map_next(n))
-        if (strcmp(CONTAINER_OF(n, struct reserved_name, node)->folded, name) == 0)
+    MAP_FOR_EACH_HASH (struct reserved_name, item, &r->reserved, node, hash)
+        if (strcmp(item->folded, name) == 0)
             return true;
     return false;
 }
@@ -49,11 +49,9 @@ bool is_reserved(const struct registry *r, const char *service, const char *id)
 
 static struct service_entry *find_folded(const struct registry *r, const char *folded, uint64_t hash)
 {
-    for (struct map_node *n = map_first(&r->services, hash); n != NULL; n = map_next(n)) {
-        struct service *s = CONTAINER_OF(n, struct service, node);
+    MAP_FOR_EACH_HASH (struct service, s, &r->services, node, hash)
         if (strcmp(s->folded, folded) == 0)
             return CONTAINER_OF(s, struct service_entry, pub);
-    }
     return NULL;
 }
 
@@ -123,8 +121,8 @@ struct entry *entry_find(const struct service_entry *s, const char *id)
     if (len == 0)
         return NULL;
     uint64_t hash = id_hash(s->pub.node.hash, folded, len);
-    for (struct map_node *n = map_first(&s->registry->instances, hash); n != NULL; n = map_next(n)) {
-        struct entry *e = entry_of(CONTAINER_OF(n, struct instance, node));
+    MAP_FOR_EACH_HASH (struct instance, instance, &s->registry->instances, node, hash) {
+        struct entry *e = entry_of(instance);
         if (e->pub.service == &s->pub && strcmp(e->folded, folded) == 0)
             return e;
     }
@@ -165,8 +163,8 @@ struct entry *entry_lookup(const struct registry *r, const char *service, const 
         hash = entry_hash(r, service, id);
     if (hash == 0)
         return NULL;
-    for (struct map_node *n = map_first(&r->instances, hash); n != NULL; n = map_next(n)) {
-        struct entry *e = entry_of(CONTAINER_OF(n, struct instance, node));
+    MAP_FOR_EACH_HASH (struct instance, instance, &r->instances, node, hash) {
+        struct entry *e = entry_of(instance);
         __builtin_prefetch(e->pub.desc); /* the lease that a renewal needs, while the names are compared */
         if (is_named(e->folded, id) && is_named(e->pub.service->folded, service))
             return e;

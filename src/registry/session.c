@@ -20,9 +20,9 @@ static uint64_t session_hash(const struct registry *r, uint64_t id)
 
 static struct session *session_find(const struct registry *r, uint64_t id)
 {
-    for (struct map_node *n = map_first(&r->sessions, session_hash(r, id)); n != NULL; n = map_next(n))
-        if (CONTAINER_OF(n, struct session, node)->id == id)
-            return CONTAINER_OF(n, struct session, node);
+    MAP_FOR_EACH_HASH (struct session, session, &r->sessions, node, session_hash(r, id))
+        if (session->id == id)
+            return session;
     return NULL;
 }
 

@@ -27,9 +27,9 @@ static struct placement *find(const struct registry *r, const struct entry *e)
 {
     if (!e->is_placed && !e->is_place_due)
         return NULL;
-    for (struct map_node *n = map_first(&r->placements, placement_hash(r, e)); n != NULL; n = map_next(n))
-        if (CONTAINER_OF(n, struct placement, node)->entry == e)
-            return CONTAINER_OF(n, struct placement, node);
+    MAP_FOR_EACH_HASH (struct placement, placement, &r->placements, node, placement_hash(r, e))
+        if (placement->entry == e)
+            return placement;
     return NULL;
 }
 
@@ -49,10 +49,8 @@ void placements_free(struct registry *r)
 {
     if (r->placements.buckets == NULL) /* never came to be */
         return;
-    for (struct map_node *n = map_each(&r->placements, NULL), *next; n != NULL; n = next) {
-        next = map_each(&r->placements, n);
-        placement_free(CONTAINER_OF(n, struct placement, node));
-    }
+    MAP_FOR_EACH_SAFE (struct placement, placement, &r->placements, node)
+        placement_free(placement);
     map_fini(&r->placements);
 }
 

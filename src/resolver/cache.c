@@ -63,10 +63,8 @@ void hosts_free(struct hosts *h)
 {
     if (h == NULL)
         return;
-    for (struct map_node *n = map_each(&h->names, NULL), *next; n != NULL; n = next) {
-        next = map_each(&h->names, n);
-        free(CONTAINER_OF(n, struct host, node));
-    }
+    MAP_FOR_EACH_SAFE (struct host, host, &h->names, node)
+        free(host);
     map_fini(&h->names);
     free(h);
 }
@@ -83,9 +81,9 @@ static struct host *host_find(const struct hosts *h, const char *name, char fold
         folded[i] = name[i] >= 'A' && name[i] <= 'Z' ? (char)(name[i] | 0x20) : name[i];
     folded[len] = '\0';
     *hash = hash_bytes(folded, len, h->key);
-    for (struct map_node *n = map_first(&h->names, *hash); n != NULL; n = map_next(n))
-        if (strcmp(CONTAINER_OF(n, struct host, node)->name, folded) == 0)
-            return CONTAINER_OF(n, struct host, node);
+    MAP_FOR_EACH_HASH (struct host, host, &h->names, node, *hash)
+        if (strcmp(host->name, folded) == 0)
+            return host;
     return NULL;
 }
 

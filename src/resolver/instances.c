@@ -66,10 +66,8 @@ void residents_free(struct residents *r)
 {
     if (r == NULL)
         return;
-    for (struct map_node *n = map_each(&r->map, NULL), *next; n != NULL; n = next) {
-        next = map_each(&r->map, n);
-        drop(r, CONTAINER_OF(n, struct resident, node));
-    }
+    MAP_FOR_EACH_SAFE (struct resident, resident, &r->map, node)
+        drop(r, resident);
     map_fini(&r->map);
     free(r);
 }
@@ -127,8 +125,8 @@ int residents_resync(struct residents *r, const struct registry *registry, uint6
 {
     int rc = 0;
     for (struct service *s = registry_each(registry, NULL); s != NULL; s = registry_each(registry, s))
-        for (struct list *at = s->ordered.next; at != &s->ordered; at = at->next)
-            if (settle(r, CONTAINER_OF(at, struct instance, link), false, now_ms) != 0)
+        LIST_FOR_EACH (struct instance, instance, &s->ordered, link)
+            if (settle(r, instance, false, now_ms) != 0)
                 rc = ERR_NOMEM;
     return rc;
 }

@@ -5,6 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/array.h"
 #include "base/must.h"
 #include "servicefile/definition.h"
 
@@ -90,13 +91,10 @@ static void warn_static(struct service_reader *r, const struct definition *def, 
 /* `service` must be a valid name. On success, this releases the memory of `def`. */
 static int add_instance(struct service_reader *r, const struct place *p, const char *service, struct definition *def)
 {
-    if (r->file->n == r->cap) {
-        r->cap = r->cap == 0 ? 16 : 2 * r->cap;
-        struct service_file_item *items = realloc(r->file->items, r->cap * sizeof(*items));
-        if (items == NULL)
-            return decoder_nomem(&r->decoder);
-        r->file->items = items;
-    }
+    struct service_file_item *items = array_reserve(r->file->items, sizeof(*items), r->file->n, &r->cap, 16);
+    if (items == NULL)
+        return decoder_nomem(&r->decoder);
+    r->file->items = items;
     struct service_file_item *item = &r->file->items[r->file->n];
     int rc = describe(r, p, def, &item->desc);
     if (rc != 0)

@@ -11,8 +11,6 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "base/must.h"
-
 struct placed_file {
     char *name; /* owned */
     uint64_t mark;

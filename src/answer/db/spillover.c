@@ -7,7 +7,6 @@
 #include "answer/db/spillover.h"
 
 #include <stdbool.h>
-#include <stddef.h>
 #include <string.h>
 
 #include "base/must.h"

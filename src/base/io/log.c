@@ -39,7 +39,6 @@ static const struct log_level_row {
     [LOG_LEVEL_INFO] = {"info", LOG_INFO},
     [LOG_LEVEL_DEBUG] = {"debug", LOG_DEBUG},
 };
-#define N_LEVELS (sizeof(log_levels) / sizeof(log_levels[0]))
 
 enum log_sink { LOG_SINK_STDERR, LOG_SINK_JOURNAL, LOG_SINK_SYSLOG };
 

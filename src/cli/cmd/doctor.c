@@ -8,7 +8,6 @@
 #include "cli/cmd/table.h"
 #include "cli/doctor/doctor.h"
 #include "cli/doctor/snippet.h"
-#include "cli/screen.h"
 #include "dns/name.h"
 
 enum { KEY_DNS = 1, KEY_DOMAIN, KEY_ROOT, KEY_SNIPPET };

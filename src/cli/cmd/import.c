@@ -1,5 +1,4 @@
 /* rollcall import: registers what a service file has. */
-#include <string.h>
 
 #include "base/buf.h"
 #include "base/duration.h"

@@ -1,6 +1,4 @@
 /* rollcall pick: discovery in one line, for scripts: `curl http://$(rollcall pick web)/`. */
-#include <stdio.h>
-#include <string.h>
 
 #include "base/buf.h"
 #include "cli/cmd/table.h"

@@ -13,6 +13,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "base/clock.h"
 #include "base/duration.h"
 #include "base/io/clock.h"
 #include "cli/child.h"
@@ -142,11 +143,6 @@ static void take_signal(struct run *r, int number)
         child_signal(&r->child, number);
 }
 
-static uint64_t earlier(uint64_t a, uint64_t b)
-{
-    return a < b ? a : b;
-}
-
 /* ── the phases ── */
 
 /* Ends a program that we cannot keep registered, for good if it does not listen. */
@@ -191,7 +187,7 @@ static int keep(struct run *r)
         int status = r->stop_signal == 0 ? keeper_step(&r->keeper) : CLI_OK;
         if (status != CLI_OK)
             return status;
-        take_signal(r, signals_wait(earlier(r->keeper.next_ms, r->stop_at_ms)));
+        take_signal(r, signals_wait(clock_earlier(r->keeper.next_ms, r->stop_at_ms)));
         if (clock_mono_ms() >= r->stop_at_ms) {
             child_signal(&r->child, r->stop_signal);
             r->stop_at_ms = UINT64_MAX;

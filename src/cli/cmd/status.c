@@ -1,6 +1,5 @@
 /* rollcall status: the server's INFO, aligned, or as an object of objects; of a cluster with tables of its members. */
 #include <ctype.h>
-#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 

@@ -5,7 +5,6 @@
 #include "cli/doctor/doctor.h"
 
 #include <errno.h>
-#include <limits.h>
 #include <stdarg.h>
 #include <stdlib.h>
 #include <string.h>

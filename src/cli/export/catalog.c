@@ -13,6 +13,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/array.h"
+
 #define AT_ONCE   64   /* LISTs on their way: their replies are long, their requests fit into any socket's buffer */
 #define PARTS_MAX 1024 /* tags, or others, of an instance: no REGISTER has more words */
 #define NUMBER    24
@@ -164,14 +166,10 @@ struct collection {
 
 static int collection_put(struct collection *c, const struct catalog_instance *i)
 {
-    if (c->n == c->cap) {
-        size_t cap = c->cap == 0 ? 64 : 2 * c->cap;
-        struct catalog_instance *grown = realloc(c->items, cap * sizeof(*grown));
-        if (grown == NULL)
-            return ERR_NOMEM;
-        c->items = grown;
-        c->cap = cap;
-    }
+    struct catalog_instance *grown = array_reserve(c->items, sizeof(*grown), c->n, &c->cap, 64);
+    if (grown == NULL)
+        return ERR_NOMEM;
+    c->items = grown;
     c->items[c->n++] = *i;
     return 0;
 }
@@ -263,7 +261,7 @@ struct name_list {
     size_t n, cap;
 };
 
-static void names_fini(struct name_list *names)
+static void name_list_fini(struct name_list *names)
 {
     for (size_t i = 0; i < names->n; i++)
         free(names->items[i]);
@@ -275,14 +273,10 @@ static int names_put(struct name_list *names, const char *name, struct err *e)
     int rc = service_name_check(name, e);
     if (rc != 0)
         return ERR_FORMAT;
-    if (names->n == names->cap) {
-        size_t cap = names->cap == 0 ? 256 : 2 * names->cap;
-        char **grown = realloc(names->items, cap * sizeof(*grown));
-        if (grown == NULL)
-            return err_set(e, ERR_NOMEM, "out of memory");
-        names->items = grown;
-        names->cap = cap;
-    }
+    char **grown = array_reserve(names->items, sizeof(*grown), names->n, &names->cap, 256);
+    if (grown == NULL)
+        return err_set(e, ERR_NOMEM, "out of memory");
+    names->items = grown;
     names->items[names->n] = strdup(name);
     if (names->items[names->n] == NULL)
         return err_set(e, ERR_NOMEM, "out of memory");
@@ -368,6 +362,6 @@ int catalog_read(struct client *c, const char *const *names, size_t n_names, con
         rc = read_services(c, &all, reader, e);
     if (rc != 0)
         client_close(c);
-    names_fini(&all);
+    name_list_fini(&all);
     return rc;
 }

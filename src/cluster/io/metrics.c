@@ -5,7 +5,6 @@
 
 #include "base/log.h"
 #include "cluster/io/private.h"
-#include "etcd/options.h"
 
 struct cluster_values {
     const struct cluster *cluster;

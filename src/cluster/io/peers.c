@@ -369,14 +369,11 @@ static struct peer *find_peer(struct links *p, const char *node)
 {
     struct peer *found = NULL;
 
-    for (struct list *at = p->peers.next, *next; at != &p->peers; at = next) {
-        struct peer *peer = CONTAINER_OF(at, struct peer, link);
-        next = at->next;
+    LIST_FOR_EACH_SAFE (struct peer, peer, &p->peers, link)
         if (strcmp(peer->node, node) == 0)
             found = peer;
         else if (peer->state == PEER_CLOSED && peer->rest_ms <= now_ms(p))
             free_peer(peer);
-    }
     return found != NULL ? found : new_peer(p, node);
 }
 
@@ -454,8 +451,8 @@ static void on_timer(struct ev_loop *loop, ev_timer *timer, int events)
     struct links *p = CONTAINER_OF(timer, struct links, timer);
 
     p->timer_ms = 0;
-    for (struct list *at = p->peers.next; at != &p->peers; at = at->next)
-        end_late(CONTAINER_OF(at, struct peer, link));
+    LIST_FOR_EACH (struct peer, peer, &p->peers, link)
+        end_late(peer);
     tell_ended(p);
 }
 
@@ -464,8 +461,7 @@ void peers_flush(struct peers *peers)
     struct links *p = links(peers);
     uint64_t next_ms = UINT64_MAX;
 
-    for (struct list *at = p->peers.next; at != &p->peers; at = at->next) {
-        struct peer *peer = CONTAINER_OF(at, struct peer, link);
+    LIST_FOR_EACH (struct peer, peer, &p->peers, link) {
         if (peer->state == PEER_OPEN && peer->out.len > 0 && (peer->io.events & EV_WRITE) == 0)
             send_output(peer);
         if (!list_is_empty(&peer->asked)) {
@@ -508,8 +504,8 @@ void peers_free(struct peers *peers)
     struct links *p = links(peers);
     while (!list_is_empty(&p->peers))
         free_peer(CONTAINER_OF(p->peers.next, struct peer, link));
-    for (struct list *at = p->ended.next; at != &p->ended; at = at->next)
-        free(CONTAINER_OF(at, struct peer_request, link)->text);
+    LIST_FOR_EACH (struct peer_request, request, &p->ended, link)
+        free(request->text);
     ev_timer_stop(p->options.loop, &p->timer);
     ev_timer_stop(p->options.loop, &p->ending);
     free(p);

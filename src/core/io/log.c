@@ -3,10 +3,8 @@
 #include "core/io/log.h"
 
 #include <stdio.h>
-#include <string.h>
 
 #include "base/log.h"
-#include "registry/registry.h"
 
 static const char *why_held(const struct effect *x, char out[CHECKS_WHY_MAX])
 {

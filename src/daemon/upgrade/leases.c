@@ -22,8 +22,7 @@ FILE *server_leases_write(const struct server *s)
     bool is_shared = s->env.store_vtable->is_shared; /* the nodes of a cluster know them */
     for (struct service *v = is_shared ? NULL : registry_each(s->env.registry, NULL); v != NULL;
          v = registry_each(s->env.registry, v)) {
-        for (struct list *at = v->ordered.next; at != &v->ordered; at = at->next) {
-            struct instance *i = CONTAINER_OF(at, struct instance, link);
+        LIST_FOR_EACH (struct instance, i, &v->ordered, link) {
             uint64_t left_ms = registry_left_ms(s->env.registry, i, s->env.time->now_ms);
             if (left_ms != UINT64_MAX)
                 fprintf(f, "%" PRIu64 " %s %s\n", left_ms, v->name, i->desc->id);

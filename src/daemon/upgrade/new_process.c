@@ -15,7 +15,6 @@
 
 #include "base/log.h"
 #include "daemon/server.h"
-#include "daemon/upgrade/handover.h"
 #include "http/options.h"
 #include "sys/privileges.h"
 #include "sys/sd_notify.h"

@@ -10,8 +10,6 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "base/must.h"
-
 #define WATCH_MS 5000 /* until etcd says that there is a watch */
 
 struct etcd_watcher {

@@ -334,10 +334,8 @@ void probe_net_free(struct probe_net *n)
 {
     if (n == NULL)
         return;
-    for (struct list *at = n->running.next; at != &n->running; at = at->next) {
-        struct probe_transfer *t = CONTAINER_OF(at, struct probe_transfer, link);
+    LIST_FOR_EACH (struct probe_transfer, t, &n->running, link)
         curl_loop_remove(t->loop, t->easy);
-    }
     free_all(&n->running);
     free_all(&n->idle);
     for (size_t i = 0; i < SHARDS; i++)

@@ -9,7 +9,7 @@
 
 static bool is_own(const struct instance *i)
 {
-    return i->owner == NULL && http_meta(i->desc, META_NODE) == NULL;
+    return i->owner == NULL && description_meta(i->desc, META_NODE) == NULL;
 }
 
 /* ── services ── */
@@ -165,11 +165,9 @@ enum http_outcome consul_agent_health_name(struct http_call *call)
     if (!health_begin(call, worst, &j))
         return HTTP_REPLIED;
     json_open(&j, NULL, '[');
-    for (struct list *at = s->ordered.next; at != &s->ordered; at = at->next) {
-        const struct instance *i = CONTAINER_OF(at, struct instance, link);
+    LIST_FOR_EACH (const struct instance, i, &s->ordered, link)
         if (is_own(i))
             health_entry(&j, call, i);
-    }
     json_close(&j, ']');
     return HTTP_REPLIED;
 }

@@ -13,15 +13,15 @@ static int compare_texts(const void *a, const void *b)
 static void write_tags(struct json *j, struct service *s)
 {
     size_t n = 0, cap = 0;
-    for (struct list *at = s->ordered.next; at != &s->ordered; at = at->next)
-        cap += CONTAINER_OF(at, struct instance, link)->desc->n_tags;
+    LIST_FOR_EACH (struct instance, instance, &s->ordered, link)
+        cap += instance->desc->n_tags;
     const char **tags = calloc(cap + 1, sizeof(*tags));
     if (tags == NULL) {
         j->out->failed = true;
         return;
     }
-    for (struct list *at = s->ordered.next; at != &s->ordered; at = at->next) {
-        const struct description *d = CONTAINER_OF(at, struct instance, link)->desc;
+    LIST_FOR_EACH (struct instance, instance, &s->ordered, link) {
+        const struct description *d = instance->desc;
         for (uint16_t k = 0; k < d->n_tags; k++)
             tags[n++] = d->more->tags[k];
     }
@@ -88,7 +88,7 @@ enum http_outcome consul_catalog_service(struct http_call *call)
 /* How one that registered by the catalog is found among the instances: the first of each node stands for it. */
 static void list_node(struct http_call *call, struct json *j, struct instance *i)
 {
-    const char *node = http_meta(i->desc, META_NODE);
+    const char *node = description_meta(i->desc, META_NODE);
     if (node == NULL || http_ids_of_node(call->server->ids, node) != i)
         return;
     struct http_mark mark = http_filter_mark(j);

@@ -22,7 +22,7 @@ static void fill_real(const struct instance *i, uint16_t k, struct consul_check 
     char key[32];
     const struct check_spec *spec = spec_at(i, k);
     snprintf(key, sizeof(key), META_CHECKNAME "%u", k + 1U);
-    const char *name = http_meta(i->desc, key);
+    const char *name = description_meta(i->desc, key);
     snprintf(out->name, sizeof(out->name), name != NULL ? "%s" : "Service '%s' check",
              name != NULL ? name : i->service->name);
     http_check_id(i, k, out->id);

@@ -131,7 +131,8 @@ static int take_check(struct consul_draft *d, const struct instance *i, uint16_t
         return too_many_checks(d);
     struct draft_check *c = &d->checks[d->n_checks++];
     snprintf(key, sizeof(key), META_CHECKNAME "%u", k + 1U);
-    *c = (struct draft_check){i->desc->more->checks[k].text, .name = http_meta(i->desc, key), .is_registered = true};
+    *c = (struct draft_check){i->desc->more->checks[k].text, .name = description_meta(i->desc, key),
+                              .is_registered = true};
     return decoder_copy(&d->decoder, http_check_id(i, k, id), &c->id);
 }
 
@@ -150,8 +151,8 @@ int consul_draft_take(struct consul_draft *d, const struct instance *i)
     char address[ADDRESS_TEXT_MAX], port[sizeof("65535")];
     d->registered = i->desc;
     d->service = i->service->name;
-    d->service_id = http_meta(i->desc, META_ID);
-    d->node = http_meta(i->desc, META_NODE);
+    d->service_id = description_meta(i->desc, META_ID);
+    d->node = description_meta(i->desc, META_NODE);
     snprintf(port, sizeof(port), "%u", i->desc->port);
     int rc = decoder_copy(&d->decoder, description_address(i->desc, address), &d->definition.address.text);
     rc = rc == 0 ? decoder_copy(&d->decoder, port, &d->definition.port.text) : rc;

@@ -36,7 +36,7 @@ static void write_entry(struct http_call *call, struct json *j, struct instance 
     consul_node(j, "Node", call->server, i);
     consul_service(j, "Service", i);
     json_open(j, "Checks", '[');
-    if (http_meta(i->desc, META_NODE) == NULL)
+    if (description_meta(i->desc, META_NODE) == NULL)
         consul_node_check(j, call->server);
     for (uint16_t k = 0; consul_check_at(i, k, &check); k++)
         consul_check(j, NULL, call->server, i, &check, i->revision);

@@ -14,6 +14,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/ascii.h"
 #include "base/hash.h"
 #include "base/list.h"
 #include "base/map.h"
@@ -41,14 +42,6 @@ struct http_ids {
 };
 
 /* ── metadata ── */
-
-const char *http_meta(const struct description *d, const char *key)
-{
-    for (uint16_t i = 0; i < d->n_meta; i++)
-        if (strcmp(d->more->meta[i].key, key) == 0)
-            return d->more->meta[i].value;
-    return NULL;
-}
 
 static bool has_prefix(const char *text, const char *prefix)
 {
@@ -92,11 +85,9 @@ static uint64_t hash_of_instance(const struct http_ids *ids, const struct instan
 /* The newest one. */
 static struct consul_id_entry *first_entry(const struct http_ids *ids, uint8_t kind, const char *text)
 {
-    for (struct map_node *n = map_first(&ids->by_text, hash_of(ids, kind, text)); n != NULL; n = map_next(n)) {
-        struct consul_id_entry *e = CONTAINER_OF(n, struct consul_id_entry, by_text);
+    MAP_FOR_EACH_HASH (struct consul_id_entry, e, &ids->by_text, by_text, hash_of(ids, kind, text))
         if (e->kind == kind && strcmp(e->text, text) == 0)
             return e;
-    }
     return NULL;
 }
 
@@ -108,11 +99,9 @@ static struct consul_id_entry *next_entry(const struct consul_id_entry *e)
 
 static struct consul_id_entry *entry_of(const struct http_ids *ids, const struct instance *i)
 {
-    for (struct map_node *n = map_first(&ids->by_instance, hash_of_instance(ids, i)); n != NULL; n = map_next(n)) {
-        struct consul_id_entry *e = CONTAINER_OF(n, struct consul_id_entry, by_instance);
+    MAP_FOR_EACH_HASH (struct consul_id_entry, e, &ids->by_instance, by_instance, hash_of_instance(ids, i))
         if (e->instance == i)
             return e;
-    }
     return NULL;
 }
 
@@ -164,18 +153,16 @@ static void add(struct http_ids *ids, struct instance *i)
 
 static void clear(struct http_ids *ids)
 {
-    for (struct map_node *n = map_each(&ids->by_instance, NULL), *next; n != NULL; n = next) {
-        next = map_each(&ids->by_instance, n);
-        drop(ids, CONTAINER_OF(n, struct consul_id_entry, by_instance));
-    }
+    MAP_FOR_EACH_SAFE (struct consul_id_entry, entry, &ids->by_instance, by_instance)
+        drop(ids, entry);
 }
 
 static void fill(struct http_ids *ids)
 {
     ids->is_partial = false;
     for (struct service *s = registry_each(ids->registry, NULL); s != NULL; s = registry_each(ids->registry, s))
-        for (struct list *at = s->ordered.next; at != &s->ordered; at = at->next)
-            add(ids, CONTAINER_OF(at, struct instance, link));
+        LIST_FOR_EACH (struct instance, instance, &s->ordered, link)
+            add(ids, instance);
 }
 
 int http_ids_new(struct registry *registry, uint64_t key, struct http_ids **out)
@@ -234,7 +221,7 @@ static bool is_there(const struct consul_id_entry *e)
 /* How far away is it? This agent comes first, then others, then nodes without one. */
 static int distance(const struct instance *i)
 {
-    return http_meta(i->desc, META_NODE) != NULL ? 2 : i->owner != NULL;
+    return description_meta(i->desc, META_NODE) != NULL ? 2 : i->owner != NULL;
 }
 
 static struct consul_id_entry *find(struct http_ids *ids, uint8_t kind, const char *text)
@@ -250,7 +237,7 @@ static struct consul_id_entry *find(struct http_ids *ids, uint8_t kind, const ch
 struct instance *http_ids_same(struct http_ids *ids, const char *node, const char *service_id)
 {
     for (struct consul_id_entry *e = first(ids, ENTRY_SERVICE, service_id); e != NULL; e = next_entry(e)) {
-        const char *its = http_meta(e->instance->desc, META_NODE);
+        const char *its = description_meta(e->instance->desc, META_NODE);
         if (node != NULL ? its != NULL && strcmp(its, node) == 0 : distance(e->instance) == 0)
             return e->instance;
     }
@@ -267,7 +254,7 @@ static struct instance *find_plain(const struct http_ids *ids, const char *text)
     memcpy(name, text, len);
     name[len] = '\0';
     struct instance *i = registry_find(ids->registry, name, text + len + 1);
-    return i != NULL && http_meta(i->desc, META_ID) == NULL ? i : NULL;
+    return i != NULL && description_meta(i->desc, META_ID) == NULL ? i : NULL;
 }
 
 struct instance *http_ids_service(struct http_ids *ids, const char *service_id)
@@ -316,7 +303,7 @@ uint16_t http_n_checks(const struct instance *i)
 
 char *http_service_id(const struct instance *i, char out[HTTP_ID_MAX])
 {
-    const char *id = http_meta(i->desc, META_ID);
+    const char *id = description_meta(i->desc, META_ID);
     if (id != NULL)
         snprintf(out, HTTP_ID_MAX, "%s", id);
     else
@@ -328,7 +315,7 @@ char *http_check_id(const struct instance *i, uint16_t check, char out[HTTP_ID_M
 {
     char key[32], service_id[HTTP_ID_MAX];
     snprintf(key, sizeof(key), META_CHECK "%u", check + 1U);
-    const char *id = http_meta(i->desc, key);
+    const char *id = description_meta(i->desc, key);
     if (id != NULL)
         snprintf(out, HTTP_ID_MAX, "%s", id);
     else if (http_n_checks(i) > 1)
@@ -347,17 +334,12 @@ static uint64_t stable_hash(const char *text)
     return h;
 }
 
-static bool is_alnum(char c)
-{
-    return (c >= '0' && c <= '9') || (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z');
-}
-
 /* A label that is as near to the text as one can be. */
 static void make_label(const char *text, char out[INSTANCE_ID_MAX + 1])
 {
     size_t len = 0;
     for (const char *at = text; *at != '\0' && len < INSTANCE_ID_MAX - ID_HASH_LEN - 1; at++)
-        if (is_alnum(*at))
+        if (ascii_is_alnum(*at))
             out[len++] = *at;
         else if (len > 0 && out[len - 1] != '-')
             out[len++] = '-';

@@ -47,8 +47,6 @@ char *http_check_id(const struct instance *i, uint16_t check, char out[HTTP_ID_M
 const char *http_instance_id(const char *service, const char *service_id, const char *node,
                              char out[INSTANCE_ID_MAX + 1], const char **keep);
 
-/* A value of the metadata; NULL if there is none. */
-const char *http_meta(const struct description *d, const char *key);
 bool http_meta_is_ours(const char *key);
 
 #endif

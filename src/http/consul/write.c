@@ -90,12 +90,12 @@ enum check_status consul_instance_status(const struct instance *i)
 /* On a node that only the catalog was told of. */
 static bool is_external(const struct instance *i)
 {
-    return i != NULL && http_meta(i->desc, META_NODE) != NULL;
+    return i != NULL && description_meta(i->desc, META_NODE) != NULL;
 }
 
 const char *consul_node_name(const struct http_server *s, const struct instance *i)
 {
-    const char *node = i != NULL ? http_meta(i->desc, META_NODE) : NULL;
+    const char *node = i != NULL ? description_meta(i->desc, META_NODE) : NULL;
     return node != NULL ? node : i != NULL && i->owner != NULL ? i->owner->name : s->node;
 }
 

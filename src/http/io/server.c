@@ -13,7 +13,6 @@
 #include "http/io/server.h"
 
 #include <stdlib.h>
-#include <string.h>
 
 #include "base/io/clock.h"
 #include "http/cache.h"
@@ -166,8 +165,8 @@ bool httpd_is_settled(const struct httpd *h)
 void httpd_finish(struct httpd *h)
 {
     h->is_finishing = true;
-    for (struct list *at = h->exchanges.next; at != &h->exchanges; at = at->next)
-        exchange_finish(CONTAINER_OF(at, struct exchange, link));
+    LIST_FOR_EACH (struct exchange, exchange, &h->exchanges, link)
+        exchange_finish(exchange);
 }
 
 /* ── life ── */
@@ -228,8 +227,8 @@ void httpd_free(struct httpd *h)
     if (h == NULL)
         return;
     listeners_fini(&h->listeners);
-    for (struct list *at = h->exchanges.next; at != &h->exchanges; at = at->next)
-        exchange_drop(CONTAINER_OF(at, struct exchange, link)); /* the library does not stop while one sleeps */
+    LIST_FOR_EACH (struct exchange, exchange, &h->exchanges, link)
+        exchange_drop(exchange); /* the library does not stop while one sleeps */
     for (int i = 0; i < N_DAEMONS; i++) {
         if (h->daemons[i].mhd != NULL) {
             ev_io_stop(h->loop, &h->daemons[i].io);
@@ -251,8 +250,8 @@ void httpd_configure(struct httpd *h, const struct config *c, const struct http_
     h->server.names[1] = (struct http_names){h->config->names, h->config->n_names};
     h->server.options = &c->registry.options;
     h->server.tokens = tokens;
-    for (struct list *at = h->exchanges.next; at != &h->exchanges; at = at->next)
-        exchange_renew(CONTAINER_OF(at, struct exchange, link));
+    LIST_FOR_EACH (struct exchange, exchange, &h->exchanges, link)
+        exchange_renew(exchange);
 }
 
 void httpd_counts(const struct httpd *h, struct httpd_counts *out)

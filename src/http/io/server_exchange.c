@@ -13,7 +13,6 @@
 #include <string.h>
 #include <strings.h>
 
-#include "base/clock.h"
 #include "http/io/server_private.h"
 
 #define STREAM_BLOCK  2048                /* of the library, for each stream */

@@ -56,11 +56,9 @@ static bool is_here(int fd, const struct sockaddr_storage *from, const uint8_t a
 
 static struct httpd_source *source_find(struct httpd *h, const uint8_t address[16], uint64_t hash)
 {
-    for (struct map_node *n = map_first(&h->sources, hash); n != NULL; n = map_next(n)) {
-        struct httpd_source *s = CONTAINER_OF(n, struct httpd_source, node);
+    MAP_FOR_EACH_HASH (struct httpd_source, s, &h->sources, node, hash)
         if (memcmp(s->address, address, 16) == 0)
             return s;
-    }
     return NULL;
 }
 

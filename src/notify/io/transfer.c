@@ -11,8 +11,6 @@
  * Certificates that are trusted are read once (net/tls.h): libcurl would read all of them for each loop, 14 ms. */
 #include "config.h" /* _GNU_SOURCE */
 
-#include <curl/curl.h>
-#include <errno.h>
 #include <openssl/evp.h>
 #include <openssl/hmac.h>
 #include <stdio.h>

@@ -27,8 +27,6 @@
 #include <unistd.h>
 
 #include "base/io/clock.h"
-#include "base/log.h"
-#include "base/must.h"
 #include "net/sockopt.h"
 #include "notify/io/module.h"
 #include "protocol/io/server_private.h"
@@ -235,8 +233,7 @@ void control_changed(void *control)
 {
     struct control *c = control;
 
-    for (struct list *at = c->watching.next; at != &c->watching; at = at->next) {
-        struct conn *conn = CONTAINER_OF(at, struct conn, watching);
+    LIST_FOR_EACH (struct conn, conn, &c->watching, watching) {
         conn->has_frames = true;
         conn_touch(conn);
     }

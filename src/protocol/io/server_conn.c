@@ -27,7 +27,6 @@
 #include "net/acl.h"
 #include "protocol/io/server_private.h"
 #include "protocol/listing.h"
-#include "protocol/watch.h"
 
 #define AUTH_QUIET_MS   1000 /* between lines of the log about wrong passwords */
 #define UNKNOWN_MAX     4096 /* bytes of a request from whom wants a password: any AUTH, or HELLO */

@@ -76,8 +76,8 @@ static void check_all(struct region_log *s)
         return;
     for (struct service *of = registry_each(s->env->registry, NULL); of != NULL;
          of = registry_each(s->env->registry, of))
-        for (struct list *at = of->ordered.next; at != &of->ordered; at = at->next)
-            check_instance(s, of->name, CONTAINER_OF(at, struct instance, link)->desc);
+        LIST_FOR_EACH (struct instance, instance, &of->ordered, link)
+            check_instance(s, of->name, instance->desc);
 }
 
 /* ── spillover ── */

@@ -7,6 +7,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/array.h"
+
 static int no_memory(struct err *e)
 {
     return err_set(e, ERR_NOMEM, "%s", err_meaning(ERR_NOMEM));
@@ -14,14 +16,10 @@ static int no_memory(struct err *e)
 
 static int reserve(struct names *n, const char *name)
 {
-    if (n->n_reserved == n->cap_reserved) {
-        size_t cap = n->cap_reserved == 0 ? 16 : n->cap_reserved * 2;
-        char **grown = reallocarray(n->reserved, cap, sizeof(*grown));
-        if (grown == NULL)
-            return ERR_NOMEM;
-        n->reserved = grown;
-        n->cap_reserved = cap;
-    }
+    char **grown = array_reserve(n->reserved, sizeof(*grown), n->n_reserved, &n->cap_reserved, 16);
+    if (grown == NULL)
+        return ERR_NOMEM;
+    n->reserved = grown;
     char *copy = strdup(name);
     if (copy == NULL)
         return ERR_NOMEM;

@@ -81,9 +81,9 @@ static void on_io(struct ev_loop *loop, ev_io *io, int events);
 static struct watched *watched_find(struct channel *c, int fd)
 {
     struct resolver *r = c->owner;
-    for (struct list *at = r->sockets.next; at != &r->sockets; at = at->next)
-        if (CONTAINER_OF(at, struct watched, link)->io.fd == fd)
-            return CONTAINER_OF(at, struct watched, link);
+    LIST_FOR_EACH (struct watched, watched, &r->sockets, link)
+        if (watched->io.fd == fd)
+            return watched;
     struct watched *w = malloc(sizeof(*w));
     if (w == NULL)
         return NULL;

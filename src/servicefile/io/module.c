@@ -7,10 +7,10 @@
  * before holds. The folder cannot be listed: everything holds. Memory is short: in a few seconds it is tried again. */
 #include "servicefile/io/module.h"
 
-#include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/array.h"
 #include "base/hash.h"
 #include "base/log.h"
 #include "core/core.h"
@@ -109,14 +109,10 @@ static int take_file(struct reading *r, const char *name, const char *text, size
 
 static int keep_name(struct reading *r, const char *name)
 {
-    if (r->n_names == r->cap_names) {
-        size_t cap = r->cap_names == 0 ? 16 : 2 * r->cap_names;
-        char **names = realloc(r->names, cap * sizeof(*names));
-        if (names == NULL)
-            return ERR_NOMEM;
-        r->names = names;
-        r->cap_names = cap;
-    }
+    char **names = array_reserve(r->names, sizeof(*names), r->n_names, &r->cap_names, 16);
+    if (names == NULL)
+        return ERR_NOMEM;
+    r->names = names;
     r->names[r->n_names] = strdup(name);
     return r->names[r->n_names] != NULL ? (r->n_names++, 0) : ERR_NOMEM;
 }

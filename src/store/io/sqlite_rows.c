@@ -5,7 +5,6 @@
 #include "store/io/sqlite_rows.h"
 
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 
 #include "base/io/clock.h"

@@ -1,0 +1,21 @@
+/* Growth of arrays on the heap. */
+#ifndef BASE_ARRAY_H
+#define BASE_ARRAY_H
+
+#include <stdint.h>
+#include <stdlib.h>
+
+/* Makes room for one more item of `size` bytes in an array that holds `n`. The capacity starts at `first_cap` and
+ * doubles. Returns the array, which may have moved, or NULL if allocation fails; `items` and `*cap` then stay valid. */
+static inline void *array_reserve(void *items, size_t size, size_t n, size_t *cap, size_t first_cap)
+{
+    if (n < *cap)
+        return items;
+    size_t new_cap = *cap == 0 ? first_cap : 2 * *cap;
+    void *grown = new_cap <= SIZE_MAX / size ? realloc(items, new_cap * size) : NULL;
+    if (grown != NULL)
+        *cap = new_cap;
+    return grown;
+}
+
+#endif

@@ -1,0 +1,31 @@
+/* Character classes that do not depend on the locale and accept any char, unlike those of <ctype.h>. */
+#ifndef BASE_ASCII_H
+#define BASE_ASCII_H
+
+#include <stdbool.h>
+
+static inline bool ascii_is_digit(int c)
+{
+    return c >= '0' && c <= '9';
+}
+
+static inline bool ascii_is_letter(int c)
+{
+    return (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z');
+}
+
+static inline bool ascii_is_alnum(int c)
+{
+    return ascii_is_digit(c) || ascii_is_letter(c);
+}
+
+/* Returns the value of a hexadecimal digit, or -1 for any other character. */
+static inline int ascii_hex_value(int c)
+{
+    if (ascii_is_digit(c))
+        return c - '0';
+    c |= 0x20;
+    return c >= 'a' && c <= 'f' ? c - 'a' + 10 : -1;
+}
+
+#endif
