@@ -16,7 +16,7 @@ import servers
 from servers import finish, load
 
 TITLE = "Answers"
-SPREAD_ASIDE = 0.25  # seconds that changes go on before and after what is measured beside them
+MARGIN_S = 0.25  # seconds that changes go on before and after what is measured beside them
 MIX_PER_S = 20000    # half of them renewals, half changes: replacements, arrivals, departures
 
 # key: (what, type, one name or all services)
@@ -142,10 +142,10 @@ class Bench:
         """A slice beside changes: they begin before it and end after it."""
         server = self.servers["rollcalld"]
         count = self.args.services * names.PER_SERVICE
-        mix = load(self.args.build, server.registry, "mix", 0, count, MIX_PER_S, self.args.seconds + 2 * SPREAD_ASIDE,
+        mix = load(self.args.build, server.registry, "mix", 0, count, MIX_PER_S, self.args.seconds + 2 * MARGIN_S,
                    "TTL", "24h")
         try:
-            time.sleep(SPREAD_ASIDE)
+            time.sleep(MARGIN_S)
             self.saturate(key, "rollcalld", server, CHANGING[key][1])
             counts = finish(mix)
         finally:

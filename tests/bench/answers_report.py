@@ -8,9 +8,9 @@ from answers import CHANGING, MIX_PER_S, PACED, PLAIN
 from servers import Gdnsd
 
 
-def ratios(bench, over, under, figure="us"):
+def ratios(bench, over, under, metric="us"):
     """Of two series of slices, round by round; empty if one of them was not measured."""
-    return [a[figure] / b[figure] for a, b in zip(bench.results.get(over, []), bench.results.get(under, []))]
+    return [a[metric] / b[metric] for a, b in zip(bench.results.get(over, []), bench.results.get(under, []))]
 
 
 def faults(slices):
@@ -71,11 +71,11 @@ def paced_table(bench):
                          "unanswered or wrong"), rows) if rows else None
 
 
-def bars(bench):
-    found = report.Bars()
+def goals(bench):
+    found = report.Goals()
 
-    def add(what, over, under, limit, figure="us"):
-        seen = ratios(bench, over, under, figure)
+    def add(what, over, under, limit, metric="us"):
+        seen = ratios(bench, over, under, metric)
         if seen:
             found.at_most(what, median(seen), limit)
 
@@ -120,5 +120,5 @@ def text(bench):
         few = bench.results["few", "million"]
         parts.append(f"The eleven names of one service on the same server: {report.spread([s['us'] for s in few])} µs, "
                      f"{median(s['qps'] for s in few):,.0f} queries/s.")
-    parts += ["### Bars of the answers", bars(bench)]
+    parts += ["### Bars of the answers", goals(bench)]
     return "\n\n".join(parts)

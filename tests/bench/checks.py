@@ -81,10 +81,10 @@ def text(seen):
     late = [f"{grown[f'probes_later_than_{ms}ms'] * 100 / started:.3f} %" for ms in seen["steps"]]
     share = grown[f"probes_later_than_{LATE_MS}ms"] * 100 / started
     each = seen["count"] * seen["seconds"] / seen["interval"]
-    bars = report.Bars()
-    bars.at_most(f"checks that start more than {LATE_MS} ms late, in percent (p99)", share, 1.0)
-    bars.at_most("checks left out", grown["probes_skipped"], 0, "{:.0f}")
-    bars.at_most("CPU, in cores", seen["cpu"], 0.5)
+    goals = report.Goals()
+    goals.at_most(f"checks that start more than {LATE_MS} ms late, in percent (p99)", share, 1.0)
+    goals.at_most("checks left out", grown["probes_skipped"], 0, "{:.0f}")
+    goals.at_most("CPU, in cores", seen["cpu"], 0.5)
     return "\n\n".join([
         f"{seen['count']:,} instances with an http check every {seen['interval']} s, each at an address of its own "
         f"that keeps connections open; {seen['seconds']:.0f} s, after the first check of each. The server has one "
@@ -96,7 +96,7 @@ def text(seen):
                        f"{seen['cpu'] * seen['seconds'] * 1e6 / started:.1f} µs")]),
         f"Passing at the end: {seen['state']['state_passing']:,}, critical: {seen['state']['state_critical']}. The "
         f"targets saw {seen['requests']:,} requests for {seen['total']:,} checks, on {seen['connections']:,} "
-        "connections.", "### Bars of the checks", bars.text()])
+        "connections.", "### Bars of the checks", goals.text()])
 
 
 def run(args, folder, progress):

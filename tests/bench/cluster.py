@@ -27,9 +27,9 @@ LEASE = "10m"            # nobody lapses by accident while the machine is busy
 SESSION_S = 6
 RENEWALS_PER_S = 3000    # a lease of half a minute, renewed at a third of it, by 30,000 instances
 PAUSE_US = 2000          # between writes whose way is measured
-WAYS_PER_S = 60          # of each kind, about
+SAMPLES_PER_S = 60          # of each kind, about
 ADOPTION_S = 5
-ASK_PER_S = 2000
+QUERIES_PER_S = 2000
 VISIBLE_MS = 1
 START_CPU_S = 2
 STARTS = 3
@@ -57,7 +57,7 @@ class Bench:
         # of each node in each round: whole services
         self.share = max(1, args.services // args.pairs // NODES) * names.PER_SERVICE
         self.nodes, self.generators, self.rates, self.ratios = [], [], {"etcd": [], "nodes": []}, []
-        self.ways, self.starts = [], []
+        self.delays, self.starts = [], []
         if tools.find("etcd") is None:
             raise machine.Failure("cluster needs etcd (Debian packages etcd-server and etcd-client; "
                                   "ROLLCALL_TEST_TOOLS may name a folder where they are unpacked, because to install "
@@ -96,10 +96,10 @@ class Bench:
 
     def visible(self):
         a, b = random.sample(range(NODES), 2)
-        count = max(5, int(self.args.seconds * WAYS_PER_S))
+        count = max(5, int(self.args.seconds * SAMPLES_PER_S))
         self.progress.step("cluster: from one node to another", 2 * self.args.seconds)
-        self.ways.append(self.tool("visible", count, PAUSE_US, self.etcd.members[a].endpoint,
-                                   self.etcd.members[b].endpoint, self.nodes[a].registry, self.nodes[b].registry))
+        self.delays.append(self.tool("visible", count, PAUSE_US, self.etcd.members[a].endpoint,
+                                     self.etcd.members[b].endpoint, self.nodes[a].registry, self.nodes[b].registry))
 
     # ── how many a second ──
 
@@ -149,19 +149,19 @@ class Bench:
         renewing = [load(self.args.build, node.registry, "renew", first, self.share, RENEWALS_PER_S / 2, 3600)
                     for node in others]
         try:
-            self.kill_and_ask(dying, list(zip(generators, others)))
+            self.kill_and_query(dying, list(zip(generators, others)))
         finally:
             for process in renewing:
                 machine.stop(process, 5)
         self.nodes.remove(dying)
 
-    def kill_and_ask(self, dying, pairs):
+    def kill_and_query(self, dying, pairs):
         begin = time.monotonic()
         dying.process.kill()
         self.asked = self.wrong = 0
         while True:
             for generator, node in pairs:
-                seen = generator.do("pace", node.port, 0.2, ASK_PER_S, 1)
+                seen = generator.do("pace", node.port, 0.2, QUERIES_PER_S, 1)
                 self.asked += seen["sent"]
                 self.wrong += seen["wrong"] + seen["missing"]
             if all(node.owned().get(f"node-{dying.number}", 0) == 0 for _, node in pairs):
@@ -199,34 +199,34 @@ class Bench:
 
 
 def text(bench):
-    ways = {(who, what): [w[who][what] / 1000 for w in bench.ways] for who in ("etcd", "registry")
-            for what in ("p50", "p99")}
+    delays = {(source, what): [w[source][what] / 1000 for w in bench.delays] for source in ("etcd", "registry")
+              for what in ("p50", "p99")}
     rates = bench.rates
     ratios = [a / b for a, b in zip(rates["nodes"], rates["etcd"])]
-    bars = report.Bars()
-    bars.at_most("REGISTER until visible at another node, p50, ms", median(ways["registry", "p50"]),
-                 median(ways["etcd", "p50"]) + VISIBLE_MS, "{:.2f}")
-    bars.at_most("the same, p99, ms", median(ways["registry", "p99"]), 2 * median(ways["etcd", "p99"]), "{:.2f}")
-    bars.at_least("registrations to puts of a bare batching client", median(ratios), 0.5)
-    bars.at_most("writes of etcd a second while all is renewed", bench.writes_per_s, 0, "{:.2f}")
-    bars.at_most(f"seconds until {bench.adopted:,} instances of a dead node have another owner", bench.adoption_s,
-                 SESSION_S + ADOPTION_S, "{:.1f}")
-    bars.at_most("answers meanwhile without one of them, or missing", bench.wrong, 0, "{:.0f}")
-    bars.at_most(f"CPU seconds from exec to the first answer, {bench.registered():,} instances", median(bench.starts),
-                 START_CPU_S)
+    goals = report.Goals()
+    goals.at_most("REGISTER until visible at another node, p50, ms", median(delays["registry", "p50"]),
+                  median(delays["etcd", "p50"]) + VISIBLE_MS, "{:.2f}")
+    goals.at_most("the same, p99, ms", median(delays["registry", "p99"]), 2 * median(delays["etcd", "p99"]), "{:.2f}")
+    goals.at_least("registrations to puts of a bare batching client", median(ratios), 0.5)
+    goals.at_most("writes of etcd a second while all is renewed", bench.writes_per_s, 0, "{:.2f}")
+    goals.at_most(f"seconds until {bench.adopted:,} instances of a dead node have another owner", bench.adoption_s,
+                  SESSION_S + ADOPTION_S, "{:.1f}")
+    goals.at_most("answers meanwhile without one of them, or missing", bench.wrong, 0, "{:.0f}")
+    goals.at_most(f"CPU seconds from exec to the first answer, {bench.registered():,} instances", median(bench.starts),
+                  START_CPU_S)
     return "\n\n".join([
         f"etcd {etcd_version()}, {NODES} members and {NODES} nodes on loopback, {bench.args.pairs} rounds; medians, "
         "with quartiles.",
         report.table(("from a write until another one has it, ms", "p50", "p99"),
-                     [(what, *(report.spread(ways[who, p]) for p in ("p50", "p99")))
-                      for who, what in (("etcd", "etcd: put until watched"),
-                                        ("registry", "REGISTER until WATCH tells"))]),
+                     [(what, *(report.spread(delays[source, p]) for p in ("p50", "p99")))
+                      for source, what in (("etcd", "etcd: put until watched"),
+                                           ("registry", "REGISTER until WATCH tells"))]),
         report.table(("writes", "per second"),
                      [("registrations at three nodes", report.spread(rates["nodes"], "{:,.0f}")),
                       ("puts, 100 in a transaction, at three members", report.spread(rates["etcd"], "{:,.0f}"))]),
         f"{bench.renewed_per_s:,.0f} renewals a second at random nodes, {bench.passed:,} passed on to the owner.  "
         f"{bench.asked:,} questions while a node was dead and its instances were adopted.",
-        "### Bars of the cluster", bars.text()])
+        "### Bars of the cluster", goals.text()])
 
 
 def etcd_version():

@@ -4,7 +4,7 @@ import os
 import socket
 import struct
 
-PATIENCE_SECONDS = 10
+TIMEOUT_SECONDS = 10
 
 
 def ask(port, name):
@@ -13,7 +13,7 @@ def ask(port, name):
     labels = b"".join(bytes([len(label)]) + label.encode() for label in name.split("."))
     question = id + struct.pack("!HHHHH", 0x0100, 1, 0, 0, 0) + labels + b"\0" + struct.pack("!HH", 1, 1)
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as s:
-        s.settimeout(PATIENCE_SECONDS)
+        s.settimeout(TIMEOUT_SECONDS)
         s.connect(("127.0.0.1", port))
         s.send(question)
         answer = s.recv(65536)

@@ -18,7 +18,7 @@ TITLE = "Import and export"
 DEFAULTS = {"pairs": 5, "seconds": 2.0, "services": 5000}
 QUICK = {"pairs": 1, "seconds": 0.2, "services": 30}
 PAUSE_US = 2000   # between writes whose way is measured
-WAYS_PER_S = 60   # of each kind, about
+SAMPLES_PER_S = 60   # of each kind, about
 FOUND_MS = 5
 LOAD_S = 1        # of CPU, for a start that imports 50,000 instances
 IMPORT = "plain:/bench"
@@ -29,7 +29,7 @@ KINDS = {"a server that is alone": {"store.type": "memory"},
 class Bench:
     def __init__(self, args, progress):
         self.args, self.progress = args, progress
-        self.ways = {kind: [] for kind in KINDS}
+        self.delays = {kind: [] for kind in KINDS}
         if tools.find("etcd") is None:
             raise machine.Failure("exchange needs etcd (Debian packages etcd-server and etcd-client)")
         self.etcd = Etcd(syncs=True)
@@ -49,10 +49,10 @@ class Bench:
 
     def found(self, kind):
         self.progress.step("exchange: from a key to DNS", self.args.seconds)
-        count = max(5, int(self.args.seconds * WAYS_PER_S))
-        self.ways[kind].append(machine.run_json([os.path.join(self.args.build, "tests/bench/beside_etcd"), "found",
-                                                 str(count), str(PAUSE_US), self.etcd.endpoints,
-                                                 str(self.servers[kind].port)]))
+        count = max(5, int(self.args.seconds * SAMPLES_PER_S))
+        self.delays[kind].append(machine.run_json([os.path.join(self.args.build, "tests/bench/beside_etcd"), "found",
+                                                   str(count), str(PAUSE_US), self.etcd.endpoints,
+                                                   str(self.servers[kind].port)]))
 
     def load(self):
         """A start is over when all is read."""
@@ -94,22 +94,23 @@ class Bench:
 
 
 def text(bench):
-    bars, rows = report.Bars(), []
-    for kind, ways in bench.ways.items():
-        ms = {(who, what): [w[who][what] / 1000 for w in ways] for who in ("etcd", "dns") for what in ("p50", "p99")}
-        rows += [(f"{what}{kind}", *(report.spread(ms[who, p]) for p in ("p50", "p99")))
-                 for who, what in (("etcd", "until watched, beside "), ("dns", "until answered by "))]
-        bars.at_most(f"put until DNS answers, {kind}, p50, ms", median(ms["dns", "p50"]),
-                     median(ms["etcd", "p50"]) + FOUND_MS, "{:.2f}")
+    goals, rows = report.Goals(), []
+    for kind, delays in bench.delays.items():
+        ms = {(source, what): [w[source][what] / 1000 for w in delays] for source in ("etcd", "dns")
+              for what in ("p50", "p99")}
+        rows += [(f"{what}{kind}", *(report.spread(ms[source, p]) for p in ("p50", "p99")))
+                 for source, what in (("etcd", "until watched, beside "), ("dns", "until answered by "))]
+        goals.at_most(f"put until DNS answers, {kind}, p50, ms", median(ms["dns", "p50"]),
+                      median(ms["etcd", "p50"]) + FOUND_MS, "{:.2f}")
     count = bench.args.services * names.PER_SERVICE
-    bars.at_most(f"a start that imports {count:,} instances, s of CPU", median(bench.loads), LOAD_S, "{:.2f}")
+    goals.at_most(f"a start that imports {count:,} instances, s of CPU", median(bench.loads), LOAD_S, "{:.2f}")
     return "\n\n".join([
         f"One member of etcd, {bench.args.pairs} rounds; medians, with quartiles. Each key is a service of its own, "
         "asked for since before it was written.",
         report.table(("from a put, ms", "p50", "p99"), rows),
         f"{count:,} instances are in etcd {bench.export_s:.1f} s after the first one began to register, which took "
         f"them {bench.register_s:.1f} s; {bench.export_cpu_s:.2f} s of CPU after that.",
-        "### Bars of import and export", bars.text()])
+        "### Bars of import and export", goals.text()])
 
 
 def run(args, _, progress):

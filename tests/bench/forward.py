@@ -115,8 +115,8 @@ def flood(bench):
                          "others that failed", "the slowest of them, ms"), rows)
 
 
-def bars(bench):
-    found = report.Bars()
+def goals(bench):
+    found = report.Goals()
     for key, name in (("new", "dnsmasq"), ("known", "unbound")):
         if seen := ratios(bench, (key, name), (key, "rollcalld")):
             found.at_least(f"answers for each second on a core, {KINDS[key]}, to {name}", median(seen), 1)
@@ -139,7 +139,7 @@ def text(bench):
         "one address each; medians with quartiles. The upstream is on the generator's core and answers at once.",
         *bench.skipped, costs(bench),
         f"### {OURS_PER_S:,} questions a second for names of ours, and {OTHERS_PER_S:,} for others, whose upstreams "
-        "are dead", f"`[forward] timeout` is {TIMEOUT_MS} ms.", flood(bench), "### Bars of forwarding", bars(bench)])
+        "are dead", f"`[forward] timeout` is {TIMEOUT_MS} ms.", flood(bench), "### Bars of forwarding", goals(bench)])
 
 
 def run(args, folder, progress):

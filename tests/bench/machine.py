@@ -147,22 +147,22 @@ def start(command, core=None, **kw):
     return children[-1]
 
 
-def stop(process, patience=30):
+def stop(process, timeout=30):
     """SIGTERM, then SIGKILL. Harmless if it has ended."""
     if process.poll() is None:
         process.terminate()
     try:
-        process.wait(patience)
+        process.wait(timeout)
     except subprocess.TimeoutExpired:
         process.kill()
         process.wait()
 
 
-def run_json(command, core=None, patience=180, **kw):
+def run_json(command, core=None, timeout=180, **kw):
     """The JSON that a tool prints; one that fails says why on standard error."""
     process = start(command, core, stdout=subprocess.PIPE, text=True, **kw)
     try:
-        out, _ = process.communicate(timeout=patience)
+        out, _ = process.communicate(timeout=timeout)
     finally:
         stop(process, 1)
     try:

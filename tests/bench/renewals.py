@@ -28,9 +28,9 @@ def client_missing():
     return None if shutil.which("redis-benchmark") else "redis-benchmark: not installed (Debian package redis-tools)"
 
 
-def register(server, count, patience=60):
+def register(server, count, timeout=60):
     """`count` instances of one service, named as redis-benchmark's __rand_int__."""
-    with socket.create_connection(("127.0.0.1", server.registry), patience) as s, s.makefile("rb") as replies:
+    with socket.create_connection(("127.0.0.1", server.registry), timeout) as s, s.makefile("rb") as replies:
         for first in range(0, count, REGISTER_BATCH):
             batch = range(first, min(count, first + REGISTER_BATCH))
             lines = (f"REGISTER web 10.{i >> 16 & 255}.{i >> 8 & 255}.{i & 255} 80 ID {i:012d} TTL 24h\r\n"
@@ -130,7 +130,7 @@ def text(bench):
              f"{args.seconds} s a slice, medians with quartiles; server on one core, client on another. Where the "
              "server's CPU per request times the rate is well below one second, the client was the limit.",
              *bench.skipped]
-    rows, bars = [], report.Bars()
+    rows, goals = [], report.Goals()
     for pipeline in PIPELINES:
         ours = bench.results["rollcalld", pipeline]
         for name, verb in (("redis", "SET"), ("rollcalld", "RENEW")):
@@ -140,10 +140,10 @@ def text(bench):
                              report.spread([s["us"] for s in slices]), f"{median(s['p99'] for s in slices):.2f}"))
         if ("redis", pipeline) in bench.results:
             ratio = median(a["rate"] / b["rate"] for a, b in zip(ours, bench.results["redis", pipeline]))
-            bars.at_least(f"RENEW per second to SET, -P {pipeline}", ratio, 1.0)
+            goals.at_least(f"RENEW per second to SET, -P {pipeline}", ratio, 1.0)
     parts.append(report.table(("pipeline", "request", "requests/s", "server's CPU per request, µs", "p99, ms"), rows))
-    if bars.rows:
-        parts += ["### Bars of the renewals", bars.text()]
+    if goals.rows:
+        parts += ["### Bars of the renewals", goals.text()]
     return "\n\n".join(parts)
 
 

@@ -31,7 +31,7 @@ def table(head, rows):
     return "\n".join([*lines, *("| " + " | ".join(map(str, row)) + " |" for row in rows)])
 
 
-class Bars:
+class Goals:
     """What the project promises of its speed, and what was seen."""
 
     def __init__(self):

@@ -215,10 +215,10 @@ class Generator:
     with a server that needs little of it, and runs only while nobody else wants to. It spins all the same: a core that
     sleeps between two questions takes long to wake up, on a virtual machine up to milliseconds."""
 
-    def __init__(self, build, *names_paths, gives_way=False):
+    def __init__(self, build, *names_paths, low_priority=False):
         self.process = machine.start([os.path.join(build, "tests/bench/generator"), *names_paths], machine.LOAD_CORE,
                                      stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
-        if gives_way:
+        if low_priority:
             os.sched_setscheduler(self.process.pid, os.SCHED_IDLE, os.sched_param(0))
 
     def do(self, *words):
@@ -232,9 +232,9 @@ class Generator:
             raise machine.Failure(f"the generator ended with {self.process.wait()}")
         return json.loads(line)
 
-    def warm(self, server, patience=READY_SECONDS):
+    def warm(self, server, timeout=READY_SECONDS):
         """Asks each name until it is answered: a server may still be loading, or build names on demand."""
-        end = time.monotonic() + patience
+        end = time.monotonic() + timeout
         while True:
             result = self.do("warm", server.port)
             if result["unanswered"] == 0:

@@ -28,7 +28,7 @@ QUICK = {"pairs": 1, "seconds": 0.5, "services": 20, "large": 30}
 CONNECTIONS = 64
 GROUP = 64
 SLICES = 3         # of questions, in each round: quiet, beside, ...
-ASIDE_S = 0.2      # that registrations go on before and after what is measured beside them
+MARGIN_S = 0.2      # that registrations go on before and after what is measured beside them
 STARTS = 3         # after a clean end, and as many after kill -9
 START_CPU_S = 3
 FILE_BYTES = 400
@@ -41,7 +41,7 @@ class Bench:
         self.rates = {"plain": [], "renewals": [], "two": [], "pipelined": [], "sqlite": []}
         self.costs = []  # of each round, CPU seconds of a registration: (control thread, store thread, clients)
         self.worker_us = {"quiet": [], "beside": []}
-        self.beside_rates = []
+        self.write_rates = []
         self.starts = {"clean": [], "killed": []}
         self.ready = {"clean": [], "killed": []}
         self.open = []
@@ -101,7 +101,7 @@ class Bench:
 
     # ── what it costs a question ──
 
-    def start_questions(self):
+    def start_queries(self):
         self.asked = self.server(self.path("asked.db"))
         finish(load(self.args.build, self.asked.registry, "register", 0, 1000, 0, 0, "TTL", "24h"))
         path = self.path("names")
@@ -117,20 +117,20 @@ class Bench:
             raise machine.Failure(f"{seen['wrong']} answers are wrong, {seen['answers']} right")
         self.worker_us[key].append(spent * 1e6 / seen["all_answers"])
 
-    def questions(self, where):
+    def queries(self, where):
         for n in range(SLICES):
             self.progress.step(f"{where}: questions", 3 * self.args.seconds)
             self.slice("quiet")
             first = 10000 * (1 + len(self.worker_us["beside"]))
             writes = load(self.args.build, self.asked.registry, "replace", first, 10000, 0,
-                          self.args.seconds + 2 * ASIDE_S, "TTL", "24h", connections=CONNECTIONS, window=1)
+                          self.args.seconds + 2 * MARGIN_S, "TTL", "24h", connections=CONNECTIONS, window=1)
             try:
-                time.sleep(ASIDE_S)
+                time.sleep(MARGIN_S)
                 self.slice("beside")
                 seen = finish(writes)
             finally:
                 machine.stop(writes, 0)
-            self.beside_rates.append(seen["requests"] / seen["seconds"])
+            self.write_rates.append(seen["requests"] / seen["seconds"])
 
     # ── a million ──
 
@@ -171,11 +171,11 @@ class Bench:
     def run(self):
         args = self.args
         self.progress.plan(args.pairs * (7 + SLICES * 3 * args.seconds) + args.large * 10 / 30000 + STARTS * 10)
-        self.start_questions()
+        self.start_queries()
         for n in range(args.pairs):
             where = f"store, round {n + 1} of {args.pairs}"
             self.round(where)
-            self.questions(where)
+            self.queries(where)
         self.large()
 
 
@@ -217,15 +217,15 @@ def text(bench):
     control, store, clients = (median(cost) * 1e6 for cost in zip(*bench.costs))
     starts = [(f"after {word}", report.spread(bench.starts[key]), report.spread(bench.ready[key]))
               for key, word in (("clean", "a clean end"), ("killed", "kill -9, with 1,000 changes since the start"))]
-    bars = report.Bars()
+    goals = report.Goals()
     what = f"durable registrations per second from {CONNECTIONS} connections, to SQLite alone"
-    bars.at_least(f"{what}: one request each", median(ratios["plain"]), 0.5)
-    bars.at_least(f"{what}: two requests each", median(ratios["two"]), 0.5)
-    bars.at_least(f"{what}: {GROUP} requests each", median(ratios["pipelined"]), 0.5)
-    bars.at_most("worker's CPU of an answer beside them, to quiet", median(cost), 1.1)
-    bars.at_most(f"CPU seconds from exec to the first answer, {bench.large_count:,} instances",
-                 max(median(s) for s in bench.starts.values()), START_CPU_S)
-    bars.at_most("bytes of the file for an instance", bench.file_bytes, FILE_BYTES, "{:.0f}")
+    goals.at_least(f"{what}: one request each", median(ratios["plain"]), 0.5)
+    goals.at_least(f"{what}: two requests each", median(ratios["two"]), 0.5)
+    goals.at_least(f"{what}: {GROUP} requests each", median(ratios["pipelined"]), 0.5)
+    goals.at_most("worker's CPU of an answer beside them, to quiet", median(cost), 1.1)
+    goals.at_most(f"CPU seconds from exec to the first answer, {bench.large_count:,} instances",
+                  max(median(s) for s in bench.starts.values()), START_CPU_S)
+    goals.at_most("bytes of the file for an instance", bench.file_bytes, FILE_BYTES, "{:.0f}")
     return "\n\n".join([
         f"{bench.args.pairs} rounds of {bench.count:,} registrations each, on {file_system(bench.folder)}; medians, "
         "with quartiles. A registration counts when it is acknowledged, that is, on disk.",
@@ -234,12 +234,12 @@ def text(bench):
         f"store's, {clients:.1f} of the clients. Two cores that never wait would take "
         f"{2e6 / (control + store + clients):,.0f} a second.",
         f"Questions meanwhile: {report.spread(us['quiet'])} µs of the worker for an answer when it is quiet, "
-        f"{report.spread(us['beside'])} µs beside {median(bench.beside_rates):,.0f} durable changes per second from "
+        f"{report.spread(us['beside'])} µs beside {median(bench.write_rates):,.0f} durable changes per second from "
         f"{CONNECTIONS} connections; {report.spread(cost, '{:.3f}')} to one.", f"{bench.large_count:,} instances of "
         f"{bench.args.large:,} services came by one connection, {bench.fill_rate:,.0f} a second. The file has "
         f"{bench.file_bytes:.0f} bytes for each; its log had {bench.wal_bytes / 1e6:.0f} MB.",
         report.table(("start", "CPU until the first answer, s", "time until then, s"), starts), "### Bars of the store",
-        bars.text()])
+        goals.text()])
 
 
 def run(args, folder, progress):

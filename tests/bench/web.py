@@ -23,7 +23,7 @@ CONSUL = {"registrations": 191, "reads": 5800}  # a second, 1.10.12, measured wi
 CONNECTIONS = 16
 INSTANCES = 10
 IDLE_S = 1.0
-FILES_BESIDE = 100  # what the server opens for others
+RESERVED_FILES = 100  # what the server opens for others
 SLICES = 8  # pairs of slices of DNS queries for each round
 
 
@@ -135,10 +135,10 @@ def url(server, path):
     return f"http://127.0.0.1:{server.http}{path}"
 
 
-def room(wanted):
+def max_watchers(wanted):
     """How many blocking queries, and as many streams, one process may have open."""
     most = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
-    return wanted if most == resource.RLIM_INFINITY else min(wanted, (most - FILES_BESIDE) // 2)
+    return wanted if most == resource.RLIM_INFINITY else min(wanted, (most - RESERVED_FILES) // 2)
 
 
 def finish(load):
@@ -156,12 +156,12 @@ def text(bench):
     rows = [(key, report.spread(bench.rates[key], "{:,.0f}"), report.spread(bench.walls[key], "{:,.0f}"),
              f"{CONSUL[key]:,}")
             for key in ("registrations", "reads")]
-    bars = report.Bars()
+    goals = report.Goals()
     for key in ("registrations", "reads"):
-        bars.at_least(f"{key}, to those of Consul", median(bench.rates[key]) / CONSUL[key], 10, "{:.1f}")
-    bars.at_most("memory of a watcher, KiB", bench.bytes / 1024, 20, "{:.1f}")
-    bars.at_most(f"CPU until {2 * n:,} of them know of a change, s", bench.wake, 1, "{:.2f}")
-    bars.at_most("CPU of the worker for a DNS query beside them, to that without them", median(bench.queries), 1.1)
+        goals.at_least(f"{key}, to those of Consul", median(bench.rates[key]) / CONSUL[key], 10, "{:.1f}")
+    goals.at_most("memory of a watcher, KiB", bench.bytes / 1024, 20, "{:.1f}")
+    goals.at_most(f"CPU until {2 * n:,} of them know of a change, s", bench.wake, 1, "{:.2f}")
+    goals.at_most("CPU of the worker for a DNS query beside them, to that without them", median(bench.queries), 1.1)
     return "\n\n".join([
         f"Registrations in memory, and reads of a service with {INSTANCES} instances, over {CONNECTIONS} connections.",
         report.table(("", "for each second on a core", "per second, as it was", "Consul 1.10"), rows),
@@ -170,11 +170,11 @@ def text(bench):
         "of a change.",
         f"A DNS query (A x {INSTANCES}) beside them takes {report.spread(bench.query_us)} µs of the worker, "
         f"{report.spread(bench.queries, '{:.3f}')} times what it takes in a server without them; {len(bench.queries)} "
-        "pairs of slices.", "### Bars of HTTP", bars.text()])
+        "pairs of slices.", "### Bars of HTTP", goals.text()])
 
 
 def run(args, folder, progress):
-    args.services = room(args.services)
+    args.services = max_watchers(args.services)
     bench = Bench(args, progress)
     try:
         bench.run(folder)

@@ -22,13 +22,13 @@ from store_kills import Kills
 from waiting import wait_until
 
 WRITES_PER_S = 500
-CHAPTER_S = 300
+PHASE_S = 300
 SAMPLE_S = 5
 STABLE, PER_STABLE = 100, 5
 FLAPPING = 10
 CHECKED = 50
 CHECK_DEADLINE_S = 20  # from the target's change to the states of all: interval, fall, and a busy machine
-TURN_S = 30            # of the target
+TOGGLE_S = 30            # of the target
 SHORT_MAX = 2000       # of the short leases, more cannot be there at a time
 GROWTH = 1.1           # last quarter to first, of memory
 GROWTH_KB = 8192       # and this more
@@ -37,7 +37,7 @@ WAL_BYTES = 80 << 20   # the log's limit, and a transaction
 SLOW_MS = 1000
 
 
-class Watch:
+class Measurements:
     """What is measured all the time."""
 
     def __init__(self):
@@ -61,7 +61,7 @@ class Churn:
     def __init__(self, args, log):
         self.args, self.log, self.rng = args, log, random.Random(args.seed)
         self.kills = Kills(self.rng, WRITES_PER_S)
-        self.server, self.watch, self.target = self.kills.server, Watch(), HttpTarget()
+        self.server, self.watch, self.target = self.kills.server, Measurements(), HttpTarget()
         self.n_short = itertools.count()
         self.flapping = dict.fromkeys(range(FLAPPING), True)  # served?
         self.renewals = []
@@ -80,7 +80,7 @@ class Churn:
         check = f"http://127.0.0.1:{self.target.port}/ interval=1s timeout=1s"
         for n in range(CHECKED):
             self.write("REGISTER", "checked", f"10.7.0.{n}", 80, "TTL", 0, "CHECK", check)
-        self.begin = self.next_sample = self.next_turn = time.monotonic()
+        self.begin = self.next_sample = self.next_toggle = time.monotonic()
 
     def write(self, *words):
         begin = time.monotonic()
@@ -120,8 +120,8 @@ class Churn:
         if n % 5 == 0:
             self.flap(self.rng.randrange(FLAPPING))
         now = time.monotonic()
-        if now >= self.next_turn:
-            self.turn(now)
+        if now >= self.next_toggle:
+            self.toggle_target(now)
         if now >= self.next_sample:
             self.watch.sample(now - self.begin, self.server)
             self.next_sample = now + SAMPLE_S
@@ -134,18 +134,18 @@ class Churn:
     def checked_states(self):
         return {item["state"] for item in listed(self.client, "checked")}
 
-    def turn(self, now):
+    def toggle_target(self, now):
         """The target has answered in one way for long enough: everybody must have seen it."""
-        if self.next_turn > self.begin:
+        if self.next_toggle > self.begin:
             expected = {"passing" if self.target.status == 200 else "critical"}
             if (seen := self.checked_states()) != expected:
                 self.wrong(f"http checks: {seen}, not {expected}")
             self.target.status = 500 if self.target.status == 200 else 200
         else:
             wait_until(lambda: self.checked_states() == {"passing"}, CHECK_DEADLINE_S, "the first checks are through")
-        self.next_turn = time.monotonic() + TURN_S
+        self.next_toggle = time.monotonic() + TOGGLE_S
 
-    def chapter(self, seconds, load):
+    def phase(self, seconds, load):
         load.run(seconds, WRITES_PER_S, self.tick)
         load.finish()
         found = store_load.read_back(self.client, only="kill-")
@@ -166,7 +166,7 @@ class Churn:
         try:
             while (left := end - time.monotonic()) > 0:
                 self.log.step(f"churn: {len(self.watch.wrong)} wrong", left)
-                self.chapter(min(left, CHAPTER_S), load)
+                self.phase(min(left, PHASE_S), load)
                 self.kills.ledger.revisions.clear()  # they grow; that they do is seen within a chapter
         finally:
             load.close()
@@ -174,7 +174,7 @@ class Churn:
         self.client.close()
         self.server.kill()
         self.kills.start()
-        self.kills.look(only="kill-")
+        self.kills.read_back(only="kill-")
         for service in range(STABLE):
             self.ask_stable(service)
         self.server.stop()
@@ -192,18 +192,18 @@ def percentiles(values):
 
 def text(churn):
     w = churn.watch
-    complaints = w.wrong + churn.kills.ledger.complaints
+    violations = w.wrong + churn.kills.ledger.violations
     rss, fds, size = w.quarters(1), w.quarters(2), w.quarters(3)
     wal = max(s[4] for s in w.samples)
-    bars = report.Bars()
-    bars.at_most("answers and lists that were wrong, writes that were lost", len(complaints), 0, "{:.0f}")
-    bars.at_most("memory, last quarter, kB", rss[1], rss[0] * GROWTH + GROWTH_KB, "{:,.0f}")
-    bars.at_most("descriptors, last quarter", fds[1], fds[0] + FILES_MORE, "{:.0f}")
-    bars.at_most("the file, last quarter, kB", size[1] / 1024, size[0] / 1024 * 1.5 + 1024, "{:,.0f}")
-    bars.at_most("the log (WAL), most, kB", wal / 1024, WAL_BYTES / 1024, "{:,.0f}")
-    is_well = bars.all_met() and not churn.kills.errors
+    goals = report.Goals()
+    goals.at_most("answers and lists that were wrong, writes that were lost", len(violations), 0, "{:.0f}")
+    goals.at_most("memory, last quarter, kB", rss[1], rss[0] * GROWTH + GROWTH_KB, "{:,.0f}")
+    goals.at_most("descriptors, last quarter", fds[1], fds[0] + FILES_MORE, "{:.0f}")
+    goals.at_most("the file, last quarter, kB", size[1] / 1024, size[0] / 1024 * 1.5 + 1024, "{:,.0f}")
+    goals.at_most("the log (WAL), most, kB", wal / 1024, WAL_BYTES / 1024, "{:,.0f}")
+    passed = goals.all_met() and not churn.kills.errors
     # told, as the machine may have a part in it
-    bars.at_most("slowest answer of DNS, ms", max(w.dns_ms), SLOW_MS, "{:.1f}")
+    goals.at_most("slowest answer of DNS, ms", max(w.dns_ms), SLOW_MS, "{:.1f}")
     lines = [
         f"{churn.args.minutes:g} minutes, {churn.writes:,} writes by 16 connections, {next(churn.n_short):,} leases "
         f"of a second, {sum(churn.target.counts.values()):,} http checks, {len(w.dns_ms):,} questions whose answers "
@@ -215,10 +215,10 @@ def text(churn):
                      [("memory, kB", f"{rss[0]:,.0f}", f"{rss[1]:,.0f}"),
                       ("descriptors", f"{fds[0]:.0f}", f"{fds[1]:.0f}"),
                       ("file, kB", f"{size[0] / 1024:,.0f}", f"{size[1] / 1024:,.0f}")]),
-        bars.text()]
-    if complaints:
-        lines.append("\n".join(f"- {c}" for c in complaints[:20]))
-    return "\n\n".join(lines), is_well
+        goals.text()]
+    if violations:
+        lines.append("\n".join(f"- {c}" for c in violations[:20]))
+    return "\n\n".join(lines), passed
 
 
 def run(args, log):

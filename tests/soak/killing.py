@@ -5,14 +5,14 @@ import random
 import time
 
 import report
-from store_kills import Kills, faulty_server, steer
+from store_kills import Kills, faulty_server, inject
 
 SHARE = 5          # of the kills: what faults and power get
-COMPLAINTS_MAX = 20
+VIOLATIONS_MAX = 20
 NOTE_EVERY = 10    # rounds
 
 
-def steer_power(disk, rng):
+def inject_sync_faults(disk, rng):
     """Syncs that take their time and now and then fail, one or a row of them."""
     luck = rng.random()
     if luck < 0.06:
@@ -35,33 +35,33 @@ def make(name, args, rng):
     if name == "kills":
         return Kills(rng, args.rate)
     server, disk = faulty_server(args.seed, keeps_synced=name == "power")
-    return Kills(rng, args.rate, disk=disk, server=server, steer=steer if name == "faults" else steer_power)
+    return Kills(rng, args.rate, disk=disk, server=server, inject=inject if name == "faults" else inject_sync_faults)
 
 
-def tell(name, kills, told, log):
+def log_violations(name, kills, logged, log):
     """Complaints that are new; returns how many there are."""
-    for complaint in kills.ledger.complaints[told:]:
-        log.write(f"{name}: after {kills.kills} kills: {complaint}")
-    return len(kills.ledger.complaints)
+    for violation in kills.ledger.violations[logged:]:
+        log.write(f"{name}: after {kills.kills} kills: {violation}")
+    return len(kills.ledger.violations)
 
 
 def run(name, args, log):
     wanted = args.kills if name == "kills" else max(1, args.kills // SHARE)
-    kills, begin, rounds, told = make(name, args, random.Random(args.seed)), time.monotonic(), 0, 0
+    kills, begin, rounds, logged = make(name, args, random.Random(args.seed)), time.monotonic(), 0, 0
     try:
-        while kills.kills < wanted and len(kills.ledger.complaints) < COMPLAINTS_MAX:
+        while kills.kills < wanted and len(kills.ledger.violations) < VIOLATIONS_MAX:
             kills.round()
             rounds += 1
-            told = tell(name, kills, told, log)
+            logged = log_violations(name, kills, logged, log)
             left_s = (time.monotonic() - begin) / kills.kills * (wanted - kills.kills)
-            log.step(f"{name}: {kills.kills} of {wanted}, {len(kills.ledger.complaints)} complaints", left_s)
+            log.step(f"{name}: {kills.kills} of {wanted}, {len(kills.ledger.violations)} complaints", left_s)
             if rounds % NOTE_EVERY == 0:
                 log.write(f"{name}: {kills.summary()}")
-        kills.last_look()
+        kills.final_check()
         log.write(f"{name}: {kills.summary()}")
     finally:
-        tell(name, kills, told, log)
-        if args.keep and kills.ledger.complaints:
+        log_violations(name, kills, logged, log)
+        if args.keep and kills.ledger.violations:
             log.say(f"{name}: kept {kills.server.folder}")
             kills.server.clean = lambda: None
         kills.close()
@@ -70,16 +70,17 @@ def run(name, args, log):
 
 def text(name, kills, args):
     seen = kills.summary()
-    complaints = kills.ledger.complaints
-    bars = report.Bars()
-    bars.at_most("acknowledged registrations lost, deregistrations back, descriptions old or mixed, revisions repeated",
-                 len(complaints), 0, "{:.0f}")
-    bars.at_least("writes answered a second", seen["writes answered per second"], 2000, "{:,.0f}")
-    rows = [(what, figure or "none" if isinstance(figure, dict) else f"{figure:,}") for what, figure in seen.items()]
+    violations = kills.ledger.violations
+    goals = report.Goals()
+    goals.at_most("acknowledged registrations lost, deregistrations back, descriptions old or mixed, revisions "
+                  "repeated",
+                  len(violations), 0, "{:.0f}")
+    goals.at_least("writes answered a second", seen["writes answered per second"], 2000, "{:,.0f}")
+    rows = [(what, value or "none" if isinstance(value, dict) else f"{value:,}") for what, value in seen.items()]
     if kills.disk is not None:
         rows.append(("calls that were made to fail", f"{kills.disk.all_faults():,}"))
     what = WHAT[name][0].upper() + WHAT[name][1:]
-    parts = [f"{what}. Seed {args.seed}.", report.table(("what", "seen"), rows), bars.text()]
-    if complaints:
-        parts.append("\n".join(f"- {c}" for c in complaints[:COMPLAINTS_MAX]))
-    return "\n\n".join(parts), not complaints and not kills.errors
+    parts = [f"{what}. Seed {args.seed}.", report.table(("what", "seen"), rows), goals.text()]
+    if violations:
+        parts.append("\n".join(f"- {c}" for c in violations[:VIOLATIONS_MAX]))
+    return "\n\n".join(parts), not violations and not kills.errors

@@ -11,31 +11,31 @@ import hosts
 import report
 import tools
 
-TROUBLE_S = 20
+FAULTS_S = 20
 RUN_S = 40             # about, with start, healing and calm
-COMPLAINING_MAX = 5    # schedules; then there is enough to look at
+FAILED_MAX = 5    # schedules; then there is enough to look at
 
 
-def why_not():
-    return "no etcd: see contrib/packages.sh" if tools.find("etcd") is None else hosts.why_not()
+def skip_reason():
+    return "no etcd: see contrib/packages.sh" if tools.find("etcd") is None else hosts.skip_reason()
 
 
 def schedule(seed, folder):
     """What the nodes have logged stays there if there is something to complain of."""
     folder = os.path.join(folder, str(seed))
-    seen = cluster_faults.run(seed, TROUBLE_S, "--keep", folder)
-    if not seen["complaints"]:
+    seen = cluster_faults.run(seed, FAULTS_S, "--keep", folder)
+    if not seen["violations"]:
         shutil.rmtree(folder, ignore_errors=True)
     return seen
 
 
 def run(args, log):
     """(text, whether all was well)"""
-    if why_not() is not None:
-        log.say(f"cluster: {why_not()}")
-        return f"Not run: {why_not()}", False
+    if skip_reason() is not None:
+        log.say(f"cluster: {skip_reason()}")
+        return f"Not run: {skip_reason()}", False
     seeds, seen = random.Random(args.seed), []
-    with cluster_faults.several(args.at_once) as pool:
+    with cluster_faults.run_pool(args.at_once) as pool:
         folder = os.path.join(args.build, "soak-logs")
         waiting = [pool.submit(schedule, seeds.randrange(1 << 32), folder) for _ in range(args.schedules)]
         for done in concurrent.futures.as_completed(waiting):
@@ -43,10 +43,10 @@ def run(args, log):
                 continue
             seen.append(done.result())
             log.write(f"cluster: {seen[-1]}")
-            complaining = sum(bool(s["complaints"]) for s in seen)
-            log.step(f"cluster: {len(seen)} of {args.schedules}, {complaining} with complaints",
+            failed = sum(bool(s["violations"]) for s in seen)
+            log.step(f"cluster: {len(seen)} of {args.schedules}, {failed} with complaints",
                      (args.schedules - len(seen)) * RUN_S / args.at_once)
-            if complaining >= COMPLAINING_MAX:
+            if failed >= FAILED_MAX:
                 for later in waiting:
                     later.cancel()
     return text(seen, args)
@@ -57,17 +57,17 @@ def text(seen, args):
     for one in seen:
         counts.update(one["counts"])
         faults.update(step[2] for step in one.get("plan", ()))
-    complaining = [s for s in seen if s["complaints"]]
-    bars = report.Bars()
-    bars.at_most("schedules with an answer that was wrong, early, late, missing or empty", len(complaining), 0,
-                 "{:.0f}")
-    bars.at_least("schedules", len(seen), args.schedules, "{:.0f}")
+    failed = [s for s in seen if s["violations"]]
+    goals = report.Goals()
+    goals.at_most("schedules with an answer that was wrong, early, late, missing or empty", len(failed), 0,
+                  "{:.0f}")
+    goals.at_least("schedules", len(seen), args.schedules, "{:.0f}")
     answered = ("REGISTER", "RENEW", "DEREGISTER", "LIST", "DNS", "unavailable", "no answer")
     parts = [
-        f"Three hosts in network namespaces, each with a member of etcd and a node; {TROUBLE_S} s of random faults in "
+        f"Three hosts in network namespaces, each with a member of etcd and a node; {FAULTS_S} s of random faults in "
         f"each schedule, {args.at_once} at a time. Seed {args.seed}.",
         report.table(("fault", "times"), [(name, f"{faults[name]:,}") for name in cluster_faults.FAULTS]),
-        report.table(("answers", "number"), [(name, f"{counts[name]:,}") for name in answered]), bars.text()]
-    if complaining:
-        parts.append("\n".join(f"- seed {s['seed']}: {c}" for s in complaining for c in s["complaints"][:3]))
-    return "\n\n".join(parts), not complaining and len(seen) == args.schedules
+        report.table(("answers", "number"), [(name, f"{counts[name]:,}") for name in answered]), goals.text()]
+    if failed:
+        parts.append("\n".join(f"- seed {s['seed']}: {c}" for s in failed for c in s["violations"][:3]))
+    return "\n\n".join(parts), not failed and len(seen) == args.schedules

@@ -26,7 +26,7 @@ def library():
     return os.environ.get("FAULT_DISK_SO", "")
 
 
-def why_not():
+def skip_reason():
     """None if a server can be given such a disk, or what is missing."""
     return None if os.access(library(),
                              os.R_OK) else "FAULT_DISK_SO does not name the built tests/lib/fakes/libfault_disk.so"

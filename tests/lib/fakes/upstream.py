@@ -43,7 +43,7 @@ class Upstream:
         self.queries = []
         self._listen(host, port)
         self.address = f"{host}:{self.udp.getsockname()[1]}"
-        self.is_over = False
+        self.is_closed = False
         self.threads = [threading.Thread(target=run) for run in (self._serve_udp, self._serve_tcp)]
 
     def _listen(self, host, port):
@@ -71,9 +71,9 @@ class Upstream:
 
     def close(self):
         """From now on nobody listens here. Repeating it is harmless."""
-        if self.is_over:
+        if self.is_closed:
             return
-        self.is_over = True
+        self.is_closed = True
         for s, kind in ((self.udp, socket.SOCK_DGRAM), (self.tcp, socket.SOCK_STREAM)):
             with socket.socket(socket.AF_INET, kind) as wake:
                 wake.connect(s.getsockname())
@@ -98,7 +98,7 @@ class Upstream:
     def _serve_udp(self):
         while True:
             packet, peer = self.udp.recvfrom(65535)
-            if self.is_over:
+            if self.is_closed:
                 return
             for answer in self._answers(packet, "udp", peer[1]):
                 self.udp.sendto(answer, peer)
@@ -106,7 +106,7 @@ class Upstream:
     def _serve_tcp(self):
         while True:
             connection, peer = self.tcp.accept()
-            if self.is_over:
+            if self.is_closed:
                 connection.close()
                 return
             with connection:

@@ -10,7 +10,7 @@ A node is a Server (rollcall_server.py) with a name; `cluster` is a fixture of t
 
 from etcd_server import Etcd
 from rollcall_server import Server
-from waiting import PATIENCE_S, wait_until
+from waiting import TIMEOUT_S, wait_until
 
 
 class Cluster:
@@ -45,7 +45,7 @@ class Cluster:
     def running(self):
         return [n for n in self.nodes if n.is_running()]
 
-    def wait_answer(self, name, addresses, deadline=PATIENCE_S, nodes=None):
+    def wait_answer(self, name, addresses, deadline=TIMEOUT_S, nodes=None):
         """Until every node that runs answers with these addresses, in any order."""
         for node in nodes or self.running():
             wait_until(lambda n=node: sorted(n.ask(n.name(name), "A")) == sorted(addresses), deadline,

@@ -19,9 +19,9 @@ import sys
 import threading
 import time
 
-import cluster_judge
+import cluster_checker
 import rollcall_server
-from cluster_clients import Asker, Book, Keeper, Line, Writer, instances, register_steady
+from cluster_clients import Querier, History, Renewer, Link, Writer, instances, register_steady
 from etcd_server import Etcd
 from hosts import PREFIX, Hosts
 from rollcall_server import Server, ServerError
@@ -29,12 +29,12 @@ from waiting import wait_until
 
 NODES = 3
 SERVICES, PER_SERVICE = 8, 3          # that Writers work on
-KEEPERS_PER_NODE, WRITERS_PER_NODE = 2, 2
-TIMING = cluster_judge.Timing(session_s=2, freshness_s=1)
+RENEWERS_PER_NODE, WRITERS_PER_NODE = 2, 2
+TIMING = cluster_checker.Timing(session_s=2, freshness_s=1)
 REVISION_BITS = 7                     # of a public revision: the place within etcd's
 HEALING_S = 30                        # until everybody takes writes again, when nothing is broken any more
 AGREEING_S = 15                       # a write is decided, or given up, within five
-PATIENCE_S = 600                      # for a start: whoever waits for it has a deadline of his own
+TIMEOUT_S = 600                      # for a start: whoever waits for it has a deadline of his own
 ERROR_BYTES = 3000                    # of a log, its last ones
 PORT = 5380
 
@@ -49,11 +49,11 @@ class Node:
                "registry.listen": f"127.0.0.1:{PORT},{host.address}:{PORT}"}
         self.server = Server(dev=False, dns=None, registry=None, options={**own, **options})
         self.starting, self.errors = None, []
-        self.lock, self.is_ready, self.is_away = threading.Lock(), False, False  # away: we have killed or stopped it
+        self.lock, self.is_ready, self.is_down = threading.Lock(), False, False  # away: we have killed or stopped it
 
     def start(self):
         """Returns at once: without etcd it may take as long as the trouble does."""
-        self.is_ready = self.is_away = False
+        self.is_ready = self.is_down = False
         self.starting = threading.Thread(target=self._start, daemon=True)
         self.starting.start()
 
@@ -63,7 +63,7 @@ class Node:
                 self.server.expected_status = 0
                 self.server.start()
         except ServerError as error:
-            if not self.is_away:  # by a signal of ours, before it was ready
+            if not self.is_down:  # by a signal of ours, before it was ready
                 self.errors.append(str(error)[-ERROR_BYTES:])
             return
         self.dns = self.server.dns
@@ -73,7 +73,7 @@ class Node:
         """`stamp` is there while the node is ready and not away, however close the one came to the other."""
         with self.lock:
             vars(self).update(what)
-            self.stamp = object() if self.is_ready and not self.is_away else None
+            self.stamp = object() if self.is_ready and not self.is_down else None
 
     def wait(self, seconds):
         self.starting.join(seconds)
@@ -82,7 +82,7 @@ class Node:
 
     def _end(self, number):
         """Of a process that may not be ready yet. Its end is that of _start, too."""
-        self._set(is_away=True)
+        self._set(is_down=True)
         wait_until(lambda: self.server.process is not None or not self.starting.is_alive(), 5)
         if self.server.process is not None:
             self.server.signal(number)
@@ -103,16 +103,16 @@ class Node:
             self.errors.append(str(error)[-ERROR_BYTES:])
 
     def pause(self):
-        self._set(is_away=True)
+        self._set(is_down=True)
         wait_until(lambda: self.server.process is not None or not self.starting.is_alive(), 5)
         if self.server.process is not None:
             self.server.signal(signal.SIGSTOP)
 
-    def go_on(self):
+    def resume(self):
         if self.server.process is None:
             return
         self.server.signal(signal.SIGCONT)
-        self._set(is_away=False)
+        self._set(is_down=False)
 
 
 class Cluster:
@@ -168,7 +168,7 @@ def end_node(c, n):
 
 def pause_node(c, n):
     c.nodes[n].pause()
-    return c.nodes[n].go_on
+    return c.nodes[n].resume
 
 
 def kill_member(c, n):
@@ -186,7 +186,7 @@ def cut_host(c, n):
     return lambda: c.hosts.plug(n)
 
 
-def part_hosts(c, n):
+def partition_hosts(c, n):
     """This one and the next do not hear each other."""
     pair = n, (n + 1) % len(c.hosts)
     c.hosts.part(*pair)
@@ -225,7 +225,7 @@ FAULTS = {
     "kill a member of etcd": (kill_member, "member", 2, 4),
     "stop a member of etcd": (pause_member, "member", 2, 4),
     "cut a host off": (cut_host, "host", 4, 9),
-    "part two hosts": (part_hosts, "parted", 3, 6),
+    "part two hosts": (partition_hosts, "parted", 3, 6),
     "lose and delay packets": (disturb_host, "qdisc", 1, 5),
     "compact": (in_the_background(compact), None, 2, 0),
     "move etcd's leader": (in_the_background(move_leader), None, 1, 0),
@@ -240,146 +240,147 @@ def make_plan(rng, seconds, count, names):
     weights = [FAULTS[name][2] for name in names]
     while at < seconds:
         name, n = rng.choices(names, weights)[0], rng.randrange(count)
-        _, holds, _, longest = FAULTS[name]
+        _, resource, _, longest = FAULTS[name]
         until = at + rng.uniform(0.1, longest) if longest else at
-        thing = (holds, None if holds == "parted" else n)
-        if holds is None or busy.get(thing, -1) < at - 0.05:
+        thing = (resource, None if resource == "parted" else n)
+        if resource is None or busy.get(thing, -1) < at - 0.05:
             busy[thing] = until
             plan.append((round(at, 2), round(until, 2), name, n))
         at += rng.expovariate(0.8)
     return plan
 
 
-def carry_out(cluster, plan):
+def execute(cluster, plan):
     """Returns the troubles, as cluster_judge wants them."""
-    begin, troubles, undo = time.monotonic(), [], []
+    begin, faults, undo = time.monotonic(), [], []
     steps = sorted([(at, 0, i) for i, (at, *_) in enumerate(plan)]
                    + [(until, 1, i) for i, (_, until, *_) in enumerate(plan)])
     ends = {}
     for at, is_end, i in steps:
         time.sleep(max(0, begin + at - time.monotonic()))
         if not is_end:
-            troubles.append([time.monotonic(), math.inf])
-            ends[i] = len(troubles) - 1, FAULTS[plan[i][2]][0](cluster, plan[i][3])
+            faults.append([time.monotonic(), math.inf])
+            ends[i] = len(faults) - 1, FAULTS[plan[i][2]][0](cluster, plan[i][3])
         else:
             number, undo = ends.pop(i)
             if undo is not None:
                 undo()
-            troubles[number][1] = time.monotonic()
-    return troubles
+            faults[number][1] = time.monotonic()
+    return faults
 
 
 # ── a run ──
 
-def make_clients(nodes, book, rng):
+def make_clients(nodes, history, rng):
     keys = [(f"shared-{s}", f"i{i}") for s in range(SERVICES) for i in range(PER_SERVICE)]
     clients = []
     for node in nodes:
         seeded = lambda: random.Random(rng.random())  # noqa: E731
-        clients += [Writer(node, book, seeded(), f"writer {n} of {node.name}", keys) for n in range(WRITERS_PER_NODE)]
-        clients += [Keeper(nodes, book, seeded(), f"keeper-{node.name}-{n}") for n in range(KEEPERS_PER_NODE)]
-        clients.append(Asker(node, book, seeded(), f"asker of {node.name}"))
+        clients += [Writer(node, history, seeded(), f"writer {n} of {node.name}", keys)
+                    for n in range(WRITERS_PER_NODE)]
+        clients += [Renewer(nodes, history, seeded(), f"keeper-{node.name}-{n}") for n in range(RENEWERS_PER_NODE)]
+        clients.append(Querier(node, history, seeded(), f"asker of {node.name}"))
     return clients
 
 
-def takes_writes(node, book):
-    line = Line(node, book)
-    _, _, reply = line.call("REGISTER", f"healed-{node.name}", "10.0.0.3", 80, "ID", "i", "TTL", "1h")
-    line.close()
+def accepts_writes(node, history):
+    link = Link(node, history)
+    _, _, reply = link.call("REGISTER", f"healed-{node.name}", "10.0.0.3", 80, "ID", "i", "TTL", "1h")
+    link.close()
     return isinstance(reply, list)
 
 
-def versions_at(node, book):
+def versions_at(node, history):
     """{(service, id): version} as everybody agrees; None while the node cannot say."""
-    line, found = Line(node, book), {}
+    link, found = Link(node, history), {}
     try:
         for service in range(SERVICES):
-            _, _, reply = line.call("LIST", f"shared-{service}", "CONSISTENT")
+            _, _, reply = link.call("LIST", f"shared-{service}", "CONSISTENT")
             if reply is None:
                 return None
             found.update({(service, id): version for id, (version, _) in instances(reply).items()})
     finally:
-        line.close()
+        link.close()
     return found
 
 
-def agree(nodes, book):
+def agree(nodes, history):
     """Everybody has the same, once the last requests of clients that have given up are through."""
-    seen = [versions_at(node, book) for node in nodes]
+    seen = [versions_at(node, history) for node in nodes]
     return None not in seen and all(one == seen[0] for one in seen)
 
 
-def heal(cluster, book, troubles):
+def heal(cluster, history, faults):
     """Everything works again, and that soon."""
     cluster.hosts.heal()
     begin = time.monotonic()
     try:
         for node in cluster.nodes:
             node.wait(HEALING_S)
-            wait_until(lambda node=node: takes_writes(node, book), HEALING_S)
+            wait_until(lambda node=node: accepts_writes(node, history), HEALING_S)
     except AssertionError as error:
-        book.complain("not healed", f"not everybody takes writes {HEALING_S} s after all is well again: {error}")
-    troubles.append([begin, time.monotonic()])
+        history.violated("not healed", f"not everybody takes writes {HEALING_S} s after all is well again: {error}")
+    faults.append([begin, time.monotonic()])
 
 
-def end(cluster, book):
+def end(cluster, history):
     for node in cluster.nodes:
         node.end()
         for error in node.errors:
-            book.complain("not a clean end", f"{node.name}: {error}")
+            history.violated("not a clean end", f"{node.name}: {error}")
 
 
-def go(args):
+def run_schedule(args):
     rng = random.Random(args.seed)
     names = args.only or (list(FAULTS) if args.store == "etcd" else LOCAL)
     count = NODES if args.store == "etcd" else 1
     plan = make_plan(rng, args.seconds, count, names)
-    book = Book(TIMING.freshness_s, REVISION_BITS if args.store == "etcd" else 0)
+    history = History(TIMING.freshness_s, REVISION_BITS if args.store == "etcd" else 0)
     cluster = Cluster(args.store, count)
     try:
         cluster.start()
-        register_steady(cluster.nodes, book)
-        clients = make_clients(cluster.nodes, book, rng)
+        register_steady(cluster.nodes, history)
+        clients = make_clients(cluster.nodes, history, rng)
         for client in clients:
             client.start()
-        troubles = carry_out(cluster, plan)
-        heal(cluster, book, troubles)
+        faults = execute(cluster, plan)
+        heal(cluster, history, faults)
         time.sleep(args.calm)
         for client in clients:
-            client.over.set()
+            client.stopping.set()
         for client in clients:
             client.join()
         try:
-            wait_until(lambda: agree(cluster.nodes, book), AGREEING_S)
+            wait_until(lambda: agree(cluster.nodes, history), AGREEING_S)
         except AssertionError:
-            book.complain("not the same", f"the nodes do not agree {AGREEING_S} s after the end: "
-                          f"{[versions_at(node, book) for node in cluster.nodes]}")
-        end(cluster, book)
+            history.violated("not the same", f"the nodes do not agree {AGREEING_S} s after the end: "
+                             f"{[versions_at(node, history) for node in cluster.nodes]}")
+        end(cluster, history)
     finally:
         cluster.close(args.keep)
     begin = time.monotonic()
-    complaints = cluster_judge.judge(book, troubles, TIMING)
-    return {"seed": args.seed, "complaints": complaints, "counts": dict(book.counts),
-            "leases given up": len(book.given_up),
+    violations = cluster_checker.verify(history, faults, TIMING)
+    return {"seed": args.seed, "violations": violations, "counts": dict(history.counts),
+            "leases given up": len(history.abandoned),
             "seconds judged": round(time.monotonic() - begin, 1), "plan": plan}
 
 
-def run(seed, seconds, *more, patience=300):
+def run(seed, seconds, *more, timeout=300):
     """The result of a run in a program of its own."""
     command = [*PREFIX, sys.executable, "-B", os.path.realpath(__file__), "--seed", str(seed),
                "--seconds", str(seconds), *more]
     try:
-        done = subprocess.run(command, capture_output=True, text=True, timeout=patience, check=False)
+        done = subprocess.run(command, capture_output=True, text=True, timeout=timeout, check=False)
     except subprocess.TimeoutExpired:
-        return {"seed": seed, "complaints": [f"the run was not over after {patience} s"], "counts": {}}
+        return {"seed": seed, "violations": [f"the run was not over after {timeout} s"], "counts": {}}
     if done.returncode != 0:
-        return {"seed": seed, "complaints": [f"the run ended with {done.returncode}: {done.stderr[-2000:]}"],
+        return {"seed": seed, "violations": [f"the run ended with {done.returncode}: {done.stderr[-2000:]}"],
                 "counts": {}}
     return json.loads(done.stdout)
 
 
 @contextlib.contextmanager
-def several(at_once):
+def run_pool(at_once):
     """A pool for runs. Whoever leaves it early waits for those that have begun, not for the others."""
     pool = concurrent.futures.ThreadPoolExecutor(at_once)
     try:
@@ -389,7 +390,7 @@ def several(at_once):
 
 
 def main():
-    rollcall_server.START_DEADLINE = PATIENCE_S
+    rollcall_server.START_DEADLINE = TIMEOUT_S
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--seed", type=int, required=True)
     parser.add_argument("--seconds", type=float, default=15, help="of trouble")
@@ -397,7 +398,7 @@ def main():
     parser.add_argument("--only", action="append", choices=list(FAULTS), help="this kind of trouble; may be repeated")
     parser.add_argument("--keep", metavar="FOLDER", help="for the logs of the nodes")
     parser.add_argument("--store", default="etcd", help="another one is tried on one host")
-    print(json.dumps(go(parser.parse_args())))
+    print(json.dumps(run_schedule(parser.parse_args())))
 
 
 if __name__ == "__main__":

@@ -13,7 +13,7 @@ import dns.query
 import dns.rcode
 import dns.rdatatype
 
-from waiting import PATIENCE_S
+from waiting import TIMEOUT_S
 
 
 def split_address(text):
@@ -31,13 +31,13 @@ class DnsClient:
 
     # ── dnspython ──
 
-    def query(self, name, rdtype="A", tcp=False, timeout=PATIENCE_S, **make_query):
+    def query(self, name, rdtype="A", tcp=False, timeout=TIMEOUT_S, **make_query):
         """The whole answer as a dns.message.Message. `make_query`: rdclass, use_edns, payload, want_dnssec, options,
         flags. Without use_edns the question goes out without OPT."""
         q = dns.message.make_query(name, rdtype, **make_query)
         return self.exchange(q, tcp, timeout)
 
-    def exchange(self, message, tcp=False, timeout=PATIENCE_S):
+    def exchange(self, message, tcp=False, timeout=TIMEOUT_S):
         ask = dns.query.tcp if tcp else dns.query.udp
         return ask(message, self.host, port=self.port, timeout=timeout)
 
@@ -62,20 +62,20 @@ class DnsClient:
     @staticmethod
     def _program(command, args, check):
         done = subprocess.run([*command, *map(str, args)], stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True,
-                              timeout=PATIENCE_S)
+                              timeout=TIMEOUT_S)
         if check and done.returncode != 0:
             raise AssertionError(f"{' '.join(done.args)} ended with {done.returncode}:\n{done.stdout}")
         return done.stdout
 
     # ── bare packets ──
 
-    def udp_socket(self, timeout=PATIENCE_S):
+    def udp_socket(self, timeout=TIMEOUT_S):
         s = socket.socket(self.family, socket.SOCK_DGRAM)
         s.settimeout(timeout)
         s.connect((self.host, self.port))
         return s
 
-    def send_udp(self, packet, timeout=PATIENCE_S):
+    def send_udp(self, packet, timeout=TIMEOUT_S):
         """One datagram out, one in; None if nothing comes within `timeout`."""
         with self.udp_socket(timeout) as s:
             s.send(packet)
@@ -84,7 +84,7 @@ class DnsClient:
             except (TimeoutError, ConnectionRefusedError):
                 return None
 
-    def tcp(self, timeout=PATIENCE_S):
+    def tcp(self, timeout=TIMEOUT_S):
         return TcpSession(self, timeout)
 
 

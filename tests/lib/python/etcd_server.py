@@ -19,7 +19,7 @@ import urllib.request
 
 from ports import free_ports
 from tools import Tool
-from waiting import PATIENCE_S, send_signal, wait_until
+from waiting import TIMEOUT_S, send_signal, wait_until
 
 START_DEADLINE = 60.0
 
@@ -64,7 +64,7 @@ class EtcdMember:
             self.signal(signal.SIGCONT)
             self.signal(number)
         if self.process is not None:
-            self.process.wait(PATIENCE_S)
+            self.process.wait(TIMEOUT_S)
         self.process = None
 
     def stop(self):
@@ -147,7 +147,7 @@ class Etcd:
         """etcdctl; its output, or an AssertionError."""
         tool = Tool("etcdctl")
         tool.env["ETCDCTL_API"] = "3"
-        return tool.accepts(f"--endpoints={self.endpoints}", f"--command-timeout={PATIENCE_S:.0f}s", *self.ctl_args,
+        return tool.accepts(f"--endpoints={self.endpoints}", f"--command-timeout={TIMEOUT_S:.0f}s", *self.ctl_args,
                             *args)
 
     def ctl_at(self, number, *args):

@@ -3,12 +3,12 @@
 import http.client
 import json
 
-from waiting import PATIENCE_S
+from waiting import TIMEOUT_S
 
 
 class EventStream:
     def __init__(self, s, query="", last_event_id=None, token=None):
-        self.connection = http.client.HTTPConnection(s.http, timeout=PATIENCE_S)
+        self.connection = http.client.HTTPConnection(s.http, timeout=TIMEOUT_S)
         headers = {"Last-Event-ID": str(last_event_id)} if last_event_id is not None else {}
         self.connection.request("GET", f"/v1/events{query}",
                                 headers={**headers, **({"X-Consul-Token": token} if token else {})})

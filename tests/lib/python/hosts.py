@@ -32,7 +32,7 @@ TRY = ["unshare", "--net", "--", "sh", "-c", "ip link add one type veth peer nam
 libc = ctypes.CDLL(None, use_errno=True)
 
 
-def why_not():
+def skip_reason():
     """None if hosts can be made, or what is in the way."""
     if shutil.which("ip") is None:
         return "apt-get install iproute2"

@@ -4,7 +4,7 @@ import http.client
 import json
 import re
 
-from waiting import PATIENCE_S
+from waiting import TIMEOUT_S
 
 TOKENS = """# name     token         rights
 operators  operator-1234  write=*
@@ -15,7 +15,7 @@ everybody  -              read=web
 
 def ask(s, method, target, body=None, token=None, headers=None):
     """Sends one request and returns (status, headers, text)."""
-    connection = http.client.HTTPConnection(s.http, timeout=PATIENCE_S)
+    connection = http.client.HTTPConnection(s.http, timeout=TIMEOUT_S)
     connection.request(method, target, body, {**(headers or {}), **({"X-Consul-Token": token} if token else {})},
                        encode_chunked="Transfer-Encoding" in (headers or {}))
     reply = connection.getresponse()

@@ -47,7 +47,7 @@ class Ledger:
         self.highest = 0      # revision seen so far, of all lives of the server
         self.floor = 0        # the same, before this life
         self.revisions = set()  # of this life
-        self.complaints = []
+        self.violations = []
         self.counts = {"acknowledged": 0, "refused": 0, "not answered": 0, "not answered, but done": 0,
                        "refused, but done": 0}
 
@@ -57,8 +57,8 @@ class Ledger:
             found = self.entries[key] = Entry()
         return found
 
-    def complain(self, text):
-        self.complaints.append(text)
+    def violated(self, text):
+        self.violations.append(text)
 
     # ── while it runs ──
 
@@ -77,7 +77,7 @@ class Ledger:
         instance."""
         e, s = self._oldest(key)
         if s.op[0] != PUT and found_one != (e.acked is not None):
-            self.complain(f"{key}: {s.op} was answered as if the instance was {'' if found_one else 'not '}there")
+            self.violated(f"{key}: {s.op} was answered as if the instance was {'' if found_one else 'not '}there")
         state = apply(e.acked, s.op)
         if state == e.acked:
             e.open.remove(s)  # nothing was written: what was refused before it stays in doubt
@@ -100,16 +100,16 @@ class Ledger:
     def revision(self, number):
         """Handed out for a change."""
         if number <= self.floor:
-            self.complain(f"revision {number} after the restart, though {self.floor} was seen before it")
+            self.violated(f"revision {number} after the restart, though {self.floor} was seen before it")
         if number in self.revisions:
-            self.complain(f"revision {number} was handed out twice")
+            self.violated(f"revision {number} was handed out twice")
         self.revisions.add(number)
         self.highest = max(self.highest, number)
 
     def revision_seen(self, number):
         """Of the whole registry, as INFO has it."""
         if number < self.floor:
-            self.complain(f"the registry is at revision {number}, though {self.floor} was seen before the restart")
+            self.violated(f"the registry is at revision {number}, though {self.floor} was seen before the restart")
         self.highest = max(self.highest, number)
 
     # ── after a crash ──
@@ -124,16 +124,16 @@ class Ledger:
             states |= reached
         return states
 
-    def judge(self, found):
+    def verify(self, found):
         """`found`: {key: state} of the whole registry, or a text in place of a state that no description has. What was
         found is what counts from now on."""
         for key in found.keys() - self.entries.keys():
-            self.complain(f"{key}: {found[key]} is there and was never sent")
+            self.violated(f"{key}: {found[key]} is there and was never sent")
             self.entry(key)
         for key, e in self.entries.items():
             state = found.get(key)
             if state not in self.allowed(e):
-                self.complain(f"{key}: acknowledged was {e.acked}, then "
+                self.violated(f"{key}: acknowledged was {e.acked}, then "
                               f"{[(s.op, s.refused_at is not None) for s in e.open]} without answer or refused (True); "
                               f"found {state}")
             self._count(e, state)

@@ -100,7 +100,7 @@ def moves(ops, by_end, done, state):
     return out
 
 
-def judge(history, initial=None):
+def verify(history, initial=None):
     """None, or a text that says which answer no order explains."""
     ops = prepare(history)
     by_end = sorted((i for i, op in enumerate(ops) if op.end != math.inf), key=lambda i: ops[i].end)

@@ -16,7 +16,7 @@ import subprocess
 
 from hosts import NETWORK, Namespace
 from tools import Tool
-from waiting import PATIENCE_S
+from waiting import TIMEOUT_S
 
 ETC = {
     "resolv.conf": "nameserver 127.0.0.1\n",
@@ -65,7 +65,7 @@ class LoneHost(Namespace):
         command, env = self._command(name, args)
         with self:
             return subprocess.run(command, env=env, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE,
-                                  stderr=subprocess.STDOUT, text=True, timeout=PATIENCE_S, check=False).stdout
+                                  stderr=subprocess.STDOUT, text=True, timeout=TIMEOUT_S, check=False).stdout
 
     def close(self):
         for process in self.started:

@@ -15,7 +15,7 @@ def resident_kb(pid):
         return int(next(line.split()[1] for line in status if line.startswith("VmRSS")))
 
 
-def room_kb(pid, kb):
+def scaled_kb(pid, kb):
     """`kb`, as the build of this server takes them: ThreadSanitizer remembers who touched each byte, AddressSanitizer
     leaves room around each block."""
     with open(f"/proc/{pid}/maps", encoding="utf-8") as maps:

@@ -3,7 +3,7 @@
 import socket
 import time
 
-from waiting import PATIENCE_S
+from waiting import TIMEOUT_S
 
 
 class Error(str):
@@ -30,7 +30,7 @@ def encode(*words):
 class RespClient:
     """Over TCP to (host, port), or a Unix socket path. A context manager."""
 
-    def __init__(self, address, timeout=PATIENCE_S, receive_buffer=None):
+    def __init__(self, address, timeout=TIMEOUT_S, receive_buffer=None):
         family = socket.AF_UNIX if isinstance(address, str) else socket.AF_INET6 \
             if ":" in address[0] else socket.AF_INET
         self.socket = socket.socket(family, socket.SOCK_STREAM)
@@ -117,7 +117,7 @@ class RespClient:
             return {self.read(): self.read() for _ in range(int(rest))}
         raise AssertionError(f"not RESP: {line!r}")
 
-    def is_closed(self, deadline=PATIENCE_S):
+    def is_closed(self, deadline=TIMEOUT_S):
         """True when the server closes within `deadline`; what it still says is dropped."""
         end = time.monotonic() + deadline
         try:

@@ -13,7 +13,7 @@ import time
 import redis
 
 from dns_client import DnsClient, split_address
-from waiting import PATIENCE_S, send_signal, wait_until
+from waiting import TIMEOUT_S, send_signal, wait_until
 
 LEASE_S = 3600  # where a test gives none: nothing ends because the machine is busy
 SANITIZER_MARKS = ("AddressSanitizer", "LeakSanitizer", "ThreadSanitizer", "runtime error:")
@@ -107,7 +107,7 @@ class Server:
         return self
 
     def _ready_line(self, fd):
-        line, end = b"", time.monotonic() + PATIENCE_S
+        line, end = b"", time.monotonic() + TIMEOUT_S
         poll = select.poll()  # select() knows no descriptor above 1023
         poll.register(fd, select.POLLIN)
         while not line.endswith(b"\n"):
@@ -131,7 +131,7 @@ class Server:
         """kill -9: what a crash looks like to the others."""
         self.expected_status = -signal.SIGKILL
         self.signal(signal.SIGKILL)
-        self.process.wait(PATIENCE_S)
+        self.process.wait(TIMEOUT_S)
 
     def stop(self):
         """SIGTERM, and the end must be clean: status 0, no sanitizer report. Repeating it is harmless."""
@@ -145,10 +145,10 @@ class Server:
             self.signal(signal.SIGCONT)  # a test that failed may have left it stopped
             self.signal(signal.SIGTERM)
         try:
-            status = self.process.wait(PATIENCE_S)
+            status = self.process.wait(TIMEOUT_S)
         except subprocess.TimeoutExpired:
             self._end()
-            raise ServerError(f"rollcalld did not end within {PATIENCE_S} s of SIGTERM:\n{self.log()}") from None
+            raise ServerError(f"rollcalld did not end within {TIMEOUT_S} s of SIGTERM:\n{self.log()}") from None
         log = self.log()
         self.process = None
         reports = [line for line in log.splitlines() if any(mark in line for mark in SANITIZER_MARKS)]
@@ -172,7 +172,7 @@ class Server:
         except ServerError:
             self.process = old
             raise
-        status = old.wait(PATIENCE_S)
+        status = old.wait(TIMEOUT_S)
         if status != 0:
             raise ServerError(f"the replaced server ended with status {status}:\n{self.log()}")
 
@@ -200,7 +200,7 @@ class Server:
         with open(self.stderr_path, encoding="utf-8", errors="replace") as f:
             return f.read()
 
-    def wait_log(self, text, count=1, deadline=PATIENCE_S):
+    def wait_log(self, text, count=1, deadline=TIMEOUT_S):
         """Waits until `text` stands in at least `count` lines of the log; returns those lines."""
         def lines():
             found = [line for line in self.log().splitlines() if text in line]
@@ -225,12 +225,12 @@ class Server:
 
     def redis(self, **kw):
         """A new python3-redis client of the protocol's TCP listener."""
-        kw = {"decode_responses": True, "socket_timeout": PATIENCE_S, **kw}
+        kw = {"decode_responses": True, "socket_timeout": TIMEOUT_S, **kw}
         return redis.Redis(host=self.registry_host, port=self.registry_port, **kw)
 
     def redis_unix(self, **kw):
         return redis.Redis(unix_socket_path=self.unix_path,
-                           **{"decode_responses": True, "socket_timeout": PATIENCE_S, **kw})
+                           **{"decode_responses": True, "socket_timeout": TIMEOUT_S, **kw})
 
     def call(self, *args):
         """One command of the protocol, for example call("REGISTER", "web", "10.0.0.1", 80). Errors are exceptions."""
@@ -244,7 +244,7 @@ class Server:
     def cli(self, *args, check=True, stdin=None, env=None):
         """The `rollcall` client; a CompletedProcess with returncode, stdout and stderr."""
         done = subprocess.run([self.client, "-s", f"{self.registry_host}:{self.registry_port}", *map(str, args)],
-                              input=stdin, capture_output=True, text=True, timeout=PATIENCE_S,
+                              input=stdin, capture_output=True, text=True, timeout=TIMEOUT_S,
                               env={**os.environ, **(env or {})})
         if check and done.returncode != 0:
             raise AssertionError(f"rollcall {' '.join(map(str, args))} ended with {done.returncode}:\n"
@@ -254,7 +254,7 @@ class Server:
     @staticmethod
     def _program(command, args, check, stdin):
         done = subprocess.run([*command, *map(str, args)], input=stdin, stdout=subprocess.PIPE,
-                              stderr=subprocess.STDOUT, text=True, timeout=PATIENCE_S)
+                              stderr=subprocess.STDOUT, text=True, timeout=TIMEOUT_S)
         if check and done.returncode != 0:
             raise AssertionError(f"{' '.join(done.args)} ended with {done.returncode}:\n{done.stdout}")
         return done.stdout

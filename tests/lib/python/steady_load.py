@@ -20,13 +20,13 @@ import dns.message
 
 from dns_client import split_address
 from resp_client import Closed, Error, RespClient
-from waiting import PATIENCE_S, wait_until
+from waiting import TIMEOUT_S, wait_until
 
 SOCKETS = 64
 CLIENTS = 4
 
 
-class Questions:
+class UdpQueries:
     """Over UDP, from many ports, each with one question on its way that is never asked again."""
 
     def __init__(self, address, name, answered, stop):
@@ -42,7 +42,7 @@ class Questions:
         s.send(self.number.to_bytes(2, "big") + self.query[2:])
         self.waiting[s] = (self.number, time.monotonic())
 
-    def hear(self, s):
+    def receive(self, s):
         answer = s.recv(4096)
         if int.from_bytes(answer[:2], "big") == self.waiting[s][0]:
             self.wrong += answer[3] & 15 != 0 or answer[7] == 0  # an error, or nobody
@@ -58,13 +58,13 @@ class Questions:
             s.connect(self.address)
             self.selector.register(s, selectors.EVENT_READ)
             self.ask(s)
-        while self.waiting and time.monotonic() - min(since for _, since in self.waiting.values()) < PATIENCE_S:
+        while self.waiting and time.monotonic() - min(since for _, since in self.waiting.values()) < TIMEOUT_S:
             for key, _ in self.selector.select(0.1):
-                self.hear(key.fileobj)
+                self.receive(key.fileobj)
         return len(self.waiting), self.wrong
 
 
-class Calls(threading.Thread):
+class TcpQueries(threading.Thread):
     """Over TCP, each question on a connection of its own, as dig and glibc have it. It is never asked again either."""
 
     def __init__(self, address, name, stop):
@@ -75,7 +75,7 @@ class Calls(threading.Thread):
         self.answered, self.lost = 0, []
 
     def ask(self):
-        with socket.create_connection(self.address, PATIENCE_S) as s, s.makefile("rb") as answers:
+        with socket.create_connection(self.address, TIMEOUT_S) as s, s.makefile("rb") as answers:
             s.sendall(self.query)
             size = answers.read(2)
             answer = answers.read(struct.unpack("!H", size)[0]) if len(size) == 2 else b""
@@ -133,10 +133,10 @@ class Registrations(threading.Thread):
 
 def work(pipe, stop, answered, dns_address, registry, name):
     clients = [Registrations(registry, n, stop) for n in range(CLIENTS)]
-    calls = Calls(dns_address, name, stop)
+    calls = TcpQueries(dns_address, name, stop)
     for thread in (calls, *clients):
         thread.start()
-    lost, wrong = Questions(dns_address, name, answered, stop).run()
+    lost, wrong = UdpQueries(dns_address, name, answered, stop).run()
     for thread in (calls, *clients):
         thread.join()
     pipe.send({"lost": lost, "wrong": wrong, "calls": calls.answered, "lost_calls": calls.lost,
@@ -171,7 +171,7 @@ class SteadyLoad:
         self.seconds = time.monotonic() - self.since
         self.questions = self.answered.value
         try:
-            if kind is None and self.pipe.poll(2 * PATIENCE_S):
+            if kind is None and self.pipe.poll(2 * TIMEOUT_S):
                 self.__dict__.update(self.pipe.recv())
         finally:
             self.process.kill()

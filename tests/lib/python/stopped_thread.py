@@ -44,7 +44,7 @@ class StoppedThread:
         self.is_held = False
 
     @staticmethod
-    def why_not(pid):
+    def skip_reason(pid):
         """None if threads of `pid` can be held still, or why not."""
         try:
             with StoppedThread(pid):

@@ -30,7 +30,7 @@ SERVICES, PER_SERVICE = 100, 20
 ONE_IN_STARTS = 10     # rounds whose server is first killed while it starts
 ONE_IN_CHECKS = 5      # rounds after which SQLite looks at the file itself
 STARTING_S = 0.06
-CROWD_S = 0.01         # from the last requests to the kill, at most: they are in all stages of being written
+KILL_DELAY_S = 0.01         # from the last requests to the kill, at most: they are in all stages of being written
 
 
 def all_keys():
@@ -38,10 +38,10 @@ def all_keys():
 
 
 class Kills:
-    def __init__(self, rng=random, rate=3000, seconds=(0.2, 1.2), disk=None, server=None, steer=None, env=None):
+    def __init__(self, rng=random, rate=3000, seconds=(0.2, 1.2), disk=None, server=None, inject=None, env=None):
         """`disk`: a FaultDisk, of a server that was made with its environment; `steer(disk, rng)` is called all the
         time that writes are sent. Power is cut in place of a kill if the disk keeps what was synced."""
-        self.rng, self.rate, self.seconds, self.disk, self.steer = rng, rate, seconds, disk, steer
+        self.rng, self.rate, self.seconds, self.disk, self.inject = rng, rate, seconds, disk, inject
         self.server = server or new_server(env=env)
         self.path = self.server.path("registry.db")
         self.ledger = ledger.Ledger(may_refuse=disk is not None)
@@ -53,18 +53,18 @@ class Kills:
     def round(self):
         self.start()
         try:
-            self.look()
+            self.read_back()
             self._write()
         except BaseException:
             self.server.kill()
             raise
         self._after_kill()
 
-    def last_look(self):
+    def final_check(self):
         """Start once more, judge, and stop as one should; then the same again."""
         for _ in range(2):
             self.start()
-            self.look()
+            self.read_back()
             self.server.stop()
         self._integrity(self.path)
 
@@ -83,24 +83,24 @@ class Kills:
         self.server.start()
         self.starts.append(time.monotonic() - begin)
 
-    def look(self, only=""):
+    def read_back(self, only=""):
         """Reads everything back, or the services whose names begin with `only`."""
         with RespClient((self.server.registry_host, self.server.registry_port)) as client:
             info = dict(line.split(":", 1) for line in client.call("INFO").splitlines() if ":" in line)
             self.ledger.revision_seen(int(info["revision"]))
-            self.ledger.judge(store_load.read_back(client, only))
+            self.ledger.verify(store_load.read_back(client, only))
 
     def _write(self):
         load = store_load.Load(self.ledger, (self.server.registry_host, self.server.registry_port), self.keys, self.rng,
                                next_version=self.versions)
         seconds = self.rng.uniform(*self.seconds)
-        tick = (lambda: self.steer(self.disk, self.rng)) if self.steer is not None else None
+        tick = (lambda: self.inject(self.disk, self.rng)) if self.inject is not None else None
         try:
             load.run(seconds, self.rate, tick)
-            load.crowd()
-            time.sleep(self.rng.uniform(0, CROWD_S))
+            load.fill_windows()
+            time.sleep(self.rng.uniform(0, KILL_DELAY_S))
             self.server.kill()
-            load.hear_the_rest()
+            load.drain_replies()
         finally:
             load.close()
         self.kills += 1
@@ -141,12 +141,12 @@ class Kills:
                 shutil.copyfile(path + part, copy + part)
         try:
             with sqlite3.connect(copy) as db:
-                said = db.execute("PRAGMA integrity_check").fetchall()
+                result = db.execute("PRAGMA integrity_check").fetchall()
             db.close()
         except sqlite3.DatabaseError as error:
-            said = error
-        if said != [("ok",)]:
-            self.ledger.complain(f"integrity_check: {said}")
+            result = error
+        if result != [("ok",)]:
+            self.ledger.violated(f"integrity_check: {result}")
         self.checks += 1
 
     # ── what was seen ──
@@ -164,12 +164,12 @@ FAULTS = (("write", errno.EIO), ("write", errno.ENOSPC), ("write", SHORT), ("syn
           ("truncate", errno.EIO))
 
 
-def steer(disk, rng):
+def inject(disk, rng):
     """Faults that come and go: about half of the time there is one."""
-    luck = rng.random()
-    if luck < 0.15:
+    roll = rng.random()
+    if roll < 0.15:
         disk.fail(*rng.choice(FAULTS), share=rng.choice((0.02, 0.3, 1.0)), skip=rng.randrange(20))
-    elif luck < 0.35:
+    elif roll < 0.35:
         disk.heal()
 
 
@@ -198,15 +198,15 @@ def choose_seed():
     return int(os.environ.get("ROLLCALL_SEED", random.SystemRandom().randrange(1 << 32)))
 
 
-def judge(kills, number, rounds):
+def verify(kills, number, rounds):
     """Runs `rounds` rounds, asserts that no acknowledged write was lost, and returns the summary."""
     try:
         for _ in range(rounds):
             kills.round()
-        kills.last_look()
+        kills.final_check()
         seen = kills.summary()
         print(f"ROLLCALL_SEED={number}: {seen}")
-        assert not kills.ledger.complaints, "\n".join(kills.ledger.complaints[:20])
+        assert not kills.ledger.violations, "\n".join(kills.ledger.violations[:20])
         assert not kills.errors, kills.errors
         assert seen["kills"] >= rounds and seen["acknowledged"] > 0
         return seen

@@ -110,10 +110,10 @@ class Load:
 
     def _op(self, key):
         state = self.ledger.entry(key).predicted
-        luck = self.rng.random()
-        if state is None or luck < 0.6:
+        roll = self.rng.random()
+        if state is None or roll < 0.6:
             return (ledger.PUT, next(self.version))
-        return (ledger.DELETE,) if luck < 0.8 else (ledger.DRAIN, not state[1])
+        return (ledger.DELETE,) if roll < 0.8 else (ledger.DRAIN, not state[1])
 
     def _fill(self, c, room):
         while c.open() < c.window and room > 0:
@@ -195,12 +195,12 @@ class Load:
                 if not self._read(event.data):
                     raise AssertionError("the server closed a connection")
 
-    def crowd(self):
+    def fill_windows(self):
         """As many requests on their way as there may be."""
         for c in self.connections:
             self._fill(c, c.window)
 
-    def hear_the_rest(self):
+    def drain_replies(self):
         """After a kill: what the server said before it."""
         for c in self.connections:
             c.socket.settimeout(10)

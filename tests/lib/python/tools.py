@@ -6,7 +6,7 @@ import os
 import shutil
 import subprocess
 
-from waiting import PATIENCE_S
+from waiting import TIMEOUT_S
 
 PATHS = ("/usr/bin", "/usr/sbin", "/sbin", "/usr/local/bin", "/usr/local/sbin", "/lib/systemd")
 
@@ -34,7 +34,7 @@ class Tool:
 
     def run(self, *args, **kw):
         return subprocess.run([self.program, *map(str, args)], stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
-                              text=True, timeout=PATIENCE_S, env=self.env, check=False, **kw)
+                              text=True, timeout=TIMEOUT_S, env=self.env, check=False, **kw)
 
     def accepts(self, *args):
         done = self.run(*args)

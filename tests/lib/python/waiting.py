@@ -4,10 +4,10 @@ import os
 import signal
 import time
 
-PATIENCE_S = 100.0  # costs nothing on a good day; on a bad one ten others have the machine
+TIMEOUT_S = 100.0  # costs nothing on a good day; on a bad one ten others have the machine
 
 
-def wait_until(condition, deadline=PATIENCE_S, what=None):
+def wait_until(condition, deadline=TIMEOUT_S, what=None):
     """Calls `condition` until it returns something true, and returns that. Fails after `deadline` seconds.
 
     A sleep that is "long enough" makes a test slow on a good day and wrong on a bad one; a condition with a generous

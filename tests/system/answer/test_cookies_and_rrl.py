@@ -209,7 +209,7 @@ def test_neighbours_are_not_limited(server):
 
 # ── who comes from far away ──
 
-@pytest.mark.skipif(hosts.why_not() is not None or os.geteuid() != 0, reason=hosts.why_not() or "needs root")
+@pytest.mark.skipif(hosts.skip_reason() is not None or os.geteuid() != 0, reason=hosts.skip_reason() or "needs root")
 def test_an_open_resolver_is_not_found_here(server):
     """A probe from an address beyond the server's networks, in namespaces: with the default options names of others are
     refused, with [dns] allow everything is."""

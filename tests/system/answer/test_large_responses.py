@@ -5,14 +5,14 @@ import socket
 import dns.message
 import pytest
 from dns_client import additional, flags, records
-from waiting import PATIENCE_S
+from waiting import TIMEOUT_S
 
 
 def register(s, service, count):
     """Inline commands, all at once: python3-redis would take seconds for thousands."""
     lines = (f"REGISTER {service} 10.{i >> 16}.{i >> 8 & 255}.{i & 255} {8000 + i % 1000} ID i{i} TTL 1h\r\n"
              for i in range(count))
-    with socket.create_connection((s.registry_host, s.registry_port), PATIENCE_S) as c:
+    with socket.create_connection((s.registry_host, s.registry_port), TIMEOUT_S) as c:
         c.sendall("".join(lines).encode())
         replies = b""
         while replies.count(b"*3\r\n") < count:

@@ -13,7 +13,7 @@ import pytest
 
 import hosts
 from upstream import ONCE, Upstream, found
-from waiting import PATIENCE_S
+from waiting import TIMEOUT_S
 
 PRINTS_NAME = "import socket, sys; print(socket.getnameinfo((sys.argv[1], 80), socket.NI_NAMEREQD)[0])"
 
@@ -51,7 +51,7 @@ def test_the_query_box_says_the_same(server):
     s = server()
     s.call("REGISTER", "web", "10.0.0.5", 80, "ID", "a")
     asked = urllib.parse.urlencode({"name": ptr("10.0.0.5"), "type": "PTR"})
-    with urllib.request.urlopen(f"http://{s.http}/v1/query?{asked}", timeout=PATIENCE_S) as reply:
+    with urllib.request.urlopen(f"http://{s.http}/v1/query?{asked}", timeout=TIMEOUT_S) as reply:
         told = json.load(reply)
     line = s.dns.dig("-x", "10.0.0.5", "+noall", "+answer").split()
     assert line in [shown.split() for shown in told["text"].splitlines()]
@@ -59,8 +59,8 @@ def test_the_query_box_says_the_same(server):
 
 
 def test_the_c_library_finds_the_name(server, tmp_path):
-    if os.geteuid() != 0 or hosts.why_not() is not None:
-        pytest.skip(hosts.why_not() or "only root has a port 53 of its own")
+    if os.geteuid() != 0 or hosts.skip_reason() is not None:
+        pytest.skip(hosts.skip_reason() or "only root has a port 53 of its own")
     mounts = []
     for name, text in {"resolv.conf": "nameserver 127.0.0.1\n", "nsswitch.conf": "hosts: files dns\n"}.items():
         (tmp_path / name).write_text(text)

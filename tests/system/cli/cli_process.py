@@ -5,7 +5,7 @@ import signal
 import subprocess
 import tempfile
 
-from waiting import PATIENCE_S, wait_until
+from waiting import TIMEOUT_S, wait_until
 
 
 class CliProcess:
@@ -44,20 +44,20 @@ class CliProcess:
     def lines(self):
         return self.stdout().splitlines()
 
-    def wait_line(self, text, count=1, deadline=PATIENCE_S):
+    def wait_line(self, text, count=1, deadline=TIMEOUT_S):
         """Waits until `text` stands in `count` lines of the output; the last of them."""
         def found():
             lines = [line for line in self.lines() if text in line]
             return lines[count - 1] if len(lines) >= count else None
         return wait_until(found, deadline, f"{text!r} in the output of {' '.join(self.command)}")
 
-    def wait_error(self, text, deadline=PATIENCE_S):
+    def wait_error(self, text, deadline=TIMEOUT_S):
         wait_until(lambda: text in self.stderr(), deadline, f"{text!r} in the errors of {' '.join(self.command)}")
 
     def signal(self, number):
         self.process.send_signal(number)
 
-    def end(self, number=None, deadline=PATIENCE_S):
+    def end(self, number=None, deadline=TIMEOUT_S):
         """Waits for the end, after a signal if one is given; the exit status."""
         if number is not None:
             self.signal(number)

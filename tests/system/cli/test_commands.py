@@ -6,14 +6,14 @@ import subprocess
 
 import pytest
 
-from waiting import PATIENCE_S
+from waiting import TIMEOUT_S
 
 REFUSED, USAGE, UNREACHABLE = 1, 2, 3
 
 
 def plain(*args, env=None):
     """The client without a server's address."""
-    return subprocess.run([os.environ["ROLLCALL"], *args], capture_output=True, text=True, timeout=PATIENCE_S,
+    return subprocess.run([os.environ["ROLLCALL"], *args], capture_output=True, text=True, timeout=TIMEOUT_S,
                           env={**os.environ, **(env or {})})
 
 

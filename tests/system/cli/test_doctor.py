@@ -15,8 +15,8 @@ from resolver_host import SERVICE, SERVICE_ADDRESS, WORLD, ResolverHost, world
 from upstream import Upstream, failed
 from waiting import wait_until
 
-pytestmark = pytest.mark.skipif(hosts.why_not() is not None or os.geteuid() != 0,
-                                reason=f"needs root: {hosts.why_not()}")
+pytestmark = pytest.mark.skipif(hosts.skip_reason() is not None or os.geteuid() != 0,
+                                reason=f"needs root: {hosts.skip_reason()}")
 
 RESOLV, HOSTS = "nameserver 127.0.0.1\nsearch service.local\n", \
     "hosts: files mdns4_minimal [NOTFOUND=return] dns myhostname\n"

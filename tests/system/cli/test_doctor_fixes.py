@@ -16,8 +16,8 @@ from upstream import ADDRESS
 from waiting import wait_until
 
 SNIPPETS = source_path("contrib/resolver")
-pytestmark = pytest.mark.skipif(hosts.why_not() is not None or os.geteuid() != 0,
-                                reason=f"needs root: {hosts.why_not()}")
+pytestmark = pytest.mark.skipif(hosts.skip_reason() is not None or os.geteuid() != 0,
+                                reason=f"needs root: {hosts.skip_reason()}")
 
 
 def snippet(name):

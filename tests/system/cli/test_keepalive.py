@@ -9,7 +9,7 @@ import threading
 import pytest
 from cli_process import CliProcess
 from ports import free_port
-from waiting import PATIENCE_S, lasts, sometimes, wait_until
+from waiting import TIMEOUT_S, lasts, sometimes, wait_until
 
 
 def address_of(s):
@@ -216,5 +216,5 @@ def test_output_that_cannot_be_written_is_an_error(server, verb):
     s.call("REGISTER", "web", "10.0.0.1", 80)
     with open("/dev/full", "w") as full:
         done = subprocess.run([s.client, "-s", address_of(s), *verb], stdout=full, stderr=subprocess.PIPE, text=True,
-                              timeout=PATIENCE_S)
+                              timeout=TIMEOUT_S)
     assert done.returncode == 1 and "cannot write" in done.stderr

@@ -73,8 +73,8 @@ LOADS = {  # who asks how often while backends are replaced
 
 @pytest.fixture(scope="module")
 def world(module_server, tmp_path_factory):
-    if hosts.why_not() is not None or os.geteuid() != 0:
-        pytest.skip(hosts.why_not() or "needs root")
+    if hosts.skip_reason() is not None or os.geteuid() != 0:
+        pytest.skip(hosts.skip_reason() or "needs root")
     Tool("unbound")
     world = World(tmp_path_factory.mktemp("legacy"), module_server)
     world.write("Fetch.java", JAVA)

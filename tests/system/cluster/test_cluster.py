@@ -16,7 +16,7 @@ from listing import listed
 from ports import free_ports
 from resp_client import RespClient, encode
 from rollcall_server import LEASE_S, Server
-from waiting import PATIENCE_S, lasts, sometimes, stays, wait_until
+from waiting import TIMEOUT_S, lasts, sometimes, stays, wait_until
 
 pytestmark = pytest.mark.seconds(120)
 
@@ -177,7 +177,7 @@ def test_a_start_waits_for_etcd(cluster):
         assert "ready:0" in info and "age_ms" not in info  # there is no view yet that could have an age
         assert re.search(r"^member0:endpoint=127\.0\.0\.1:\d+,.*failing=connection refused", info, re.M), info
     late.signal(signal.SIGTERM)
-    assert late.process.wait(PATIENCE_S) == 0
+    assert late.process.wait(TIMEOUT_S) == 0
     late.process = None
     late.launch()
     c.etcd.start()
@@ -188,7 +188,7 @@ def test_a_start_waits_for_etcd(cluster):
 def test_one_name_is_one_process(cluster):
     c = cluster(nodes=1)
     twin = c.add("n0")
-    assert c[0].process.wait(PATIENCE_S) == 3
+    assert c[0].process.wait(TIMEOUT_S) == 3
     assert c[0].log().count("event=superseded") == 1
     c[0].expected_status = 3
     assert twin.call("REGISTER", "web", "10.0.0.1", 80)[1] == LEASE_S
@@ -297,7 +297,7 @@ def test_etcd_may_want_a_password(cluster):
     wrong.launch()
     assert "authentication failed" in wrong.wait_log("event=waiting_for_etcd")[0]
     wrong.signal(signal.SIGTERM)
-    assert wrong.process.wait(PATIENCE_S) == 0
+    assert wrong.process.wait(TIMEOUT_S) == 0
     right.start()
     right.call("REGISTER", "web", "10.0.0.1", 80)
     assert right.ask("web.service.local", "A") == ["10.0.0.1"]

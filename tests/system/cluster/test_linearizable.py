@@ -5,9 +5,9 @@ import random
 
 import pytest
 
-from cluster_clients import Book
-from cluster_judge import Timing, ends
-from linearizable import DELETE, PRESENT, PUT, READ, Op, judge
+from cluster_clients import History
+from cluster_checker import Timing, ends
+from linearizable import DELETE, PRESENT, PUT, READ, Op, verify
 
 pytestmark = pytest.mark.about_others
 
@@ -49,12 +49,12 @@ WRONG = {
 
 @pytest.mark.parametrize("name", RIGHT)
 def test_right(name):
-    assert judge(history(*RIGHT[name])) is None
+    assert verify(history(*RIGHT[name])) is None
 
 
 @pytest.mark.parametrize("name", WRONG)
 def test_wrong(name):
-    assert "no order explains" in judge(history(*WRONG[name]))
+    assert "no order explains" in verify(history(*WRONG[name]))
 
 
 def made(rng, n, clients):
@@ -80,20 +80,20 @@ def test_long_histories():
     for seed in range(10):
         rng = random.Random(seed)
         ops = made(rng, 300, 10)
-        assert judge(ops) is None, f"seed {seed}"
+        assert verify(ops) is None, f"seed {seed}"
         reads = [op for op in ops if op.kind == READ and op.value is not None]
         late = reads[-1]
         late.value = reads[len(reads) // 4].value  # long overwritten
-        refused += judge(ops) is not None
+        refused += verify(ops) is not None
     assert refused == 10
 
 
 def test_a_lease_that_outlives_its_end():
     """Time in which no node knew anything for certain does not count."""
-    book = Book(1, 0)
-    book.given_up = [(10.0, 14.5, "keeper")]
+    book = History(1, 0)
+    book.abandoned = [(10.0, 14.5, "keeper")]
     assert "still there 0." in ends(book, [], Timing(2, 1))[0]
-    book.silences = [[11.0, 13.0]]
+    book.outages = [[11.0, 13.0]]
     assert ends(book, [], Timing(2, 1)) == []
-    book.silences = [[20.0, 23.0]]
+    book.outages = [[20.0, 23.0]]
     assert len(ends(book, [[1.0, 2.0]], Timing(2, 1))) == 1

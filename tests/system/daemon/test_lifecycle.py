@@ -8,12 +8,12 @@ import time
 
 import pytest
 
-from waiting import PATIENCE_S, sometimes, wait_until
+from waiting import TIMEOUT_S, sometimes, wait_until
 
 
 def rollcalld(*args, **kw):
     return subprocess.run([os.environ["ROLLCALLD"], *map(str, args)], stdin=subprocess.DEVNULL, capture_output=True,
-                          text=True, timeout=PATIENCE_S, **kw)
+                          text=True, timeout=TIMEOUT_S, **kw)
 
 
 # ── arguments ──
@@ -128,7 +128,7 @@ def test_a_signal_ends_it_cleanly(server, number):
     with s.dns.tcp() as tcp:
         tcp.query("web.service.local")
         s.signal(number)
-        assert s.process.wait(PATIENCE_S) == 0
+        assert s.process.wait(TIMEOUT_S) == 0
     assert "event=stopping" in s.log() and "event=stopped" in s.log()
 
 
@@ -136,7 +136,7 @@ def test_the_service_manager_is_told(server, tmp_path):
     path = str(tmp_path / "notify")
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as manager:
         manager.bind(path)
-        manager.settimeout(PATIENCE_S)
+        manager.settimeout(TIMEOUT_S)
         s = server(env={"NOTIFY_SOCKET": path})
         assert manager.recv(256) == b"READY=1"
         s.signal(signal.SIGHUP)

@@ -8,7 +8,7 @@ import dns.rcode
 import pytest
 import redis
 
-from waiting import PATIENCE_S, wait_until
+from waiting import TIMEOUT_S, wait_until
 
 ZONE = "$TTL 60\nwww A 192.0.2.1\n"
 
@@ -200,7 +200,7 @@ def test_registrations_watches_and_connections_survive(site):
     s.call("REGISTER", "web", "10.0.0.1", 80, "TTL", "1h")
     listener = s.redis().pubsub()
     listener.subscribe("web")
-    assert listener.get_message(timeout=PATIENCE_S)["type"] == "subscribe"
+    assert listener.get_message(timeout=TIMEOUT_S)["type"] == "subscribe"
     with s.dns.tcp() as tcp:
         tcp.query("web.service.local")
         for _ in range(5):

@@ -11,10 +11,10 @@ import time
 import pytest
 
 from dns_client import split_address
-from memory import MEASURED, resident_kb, room_kb
+from memory import MEASURED, resident_kb, scaled_kb
 from resp_client import RespClient, encode
 from stopped_thread import StoppedThread, threads
-from waiting import PATIENCE_S, stays, wait_until
+from waiting import TIMEOUT_S, stays, wait_until
 
 SOCKETS = 16        # the kernel chooses the worker by the ports, so some go to each
 INSTANCES = 300     # of the service that changes: a change of one replaces an answer that names them all
@@ -126,13 +126,13 @@ def stop_between_polls(thread, client, askers):
 def test_a_worker_that_stands_still(server):
     s = server(options={"server.workers": 2, "server.log_level": "warn"}, config="[service web]\nanswer = all\n",
                env=MEASURED)
-    why_not = StoppedThread.why_not(s.pid)
-    if why_not:
-        pytest.skip(why_not)
+    skip_reason = StoppedThread.skip_reason(s.pid)
+    if skip_reason:
+        pytest.skip(skip_reason)
     with connect(s) as client, connect(s) as late, connect(s) as flood, Askers(s) as askers:
         for i in range(INSTANCES):
             assert isinstance(client.call(*changing(i)), list)
-        assert None not in askers.ask("web", 1, PATIENCE_S)
+        assert None not in askers.ask("web", 1, TIMEOUT_S)
         writer = Writer(s)
         with StoppedThread(threads(s.pid, "worker")[0]) as thread:
             stop_between_polls(thread, client, askers)
@@ -146,7 +146,7 @@ def test_a_worker_that_stands_still(server):
             with pytest.raises(BlockingIOError):  # it is not read for ever
                 for i in range(1000000):
                     flood.send_raw(encode(*changing(i)))
-            room = room_kb(s.pid, 2 * RETIRED_KB + OTHER_KB)
+            room = scaled_kb(s.pid, 2 * RETIRED_KB + OTHER_KB)
             stays(lambda: dns_info(client)["retired_bytes"] < 2048 * RETIRED_KB and resident_kb(s.pid) - before < room,
                   3, "memory is bounded")
             assert writer.replies == replies  # nothing is acknowledged
@@ -155,7 +155,7 @@ def test_a_worker_that_stands_still(server):
             s.signal(signal.SIGHUP)
             assert "thread is stalled" in s.wait_log("event=reload_failed")[0]
         assert isinstance(late.read(), list)
-        assert askers.ask("late", 3, PATIENCE_S) == [1] * SOCKETS
+        assert askers.ask("late", 3, TIMEOUT_S) == [1] * SOCKETS
         wait_until(lambda: writer.replies > replies + 100, what="changes go on")
         writer.end()
         info = dns_info(client)
@@ -205,8 +205,8 @@ def test_a_server_that_is_stopped_under_load(server):
         time.sleep(9.2)  # longer than the leases: this is the event, not a wait for one
         s.signal(signal.SIGCONT)
         wait_until(lambda: writer.replies > replies + INSTANCES, what="changes go on")
-        assert None not in askers.ask("web", 1, PATIENCE_S)
-        assert resident_kb(s.pid) - before < room_kb(s.pid, OTHER_KB)
+        assert None not in askers.ask("web", 1, TIMEOUT_S)
+        assert resident_kb(s.pid) - before < scaled_kb(s.pid, OTHER_KB)
         is_over.set()
         for thread in others:
             thread.join()

@@ -16,7 +16,7 @@ from resp_client import RespClient
 from steady_load import SteadyLoad
 from upgrade import NAME, STORES, addresses
 from upstream import ADDRESS, Upstream, silent
-from waiting import PATIENCE_S, wait_until
+from waiting import TIMEOUT_S, wait_until
 
 
 def replaced_under_load(s):
@@ -136,24 +136,24 @@ def test_who_waits_is_answered(server):
     s = server(**addresses())
     s.call("REGISTER", "web", "10.0.0.1", 80, "TTL", 0)
     url = f"http://{s.http}/v1/health/service/web"
-    with urllib.request.urlopen(url, timeout=PATIENCE_S) as now:
+    with urllib.request.urlopen(url, timeout=TIMEOUT_S) as now:
         index = now.headers["X-Consul-Index"]
     replies = []
 
     def watch():
-        with urllib.request.urlopen(f"{url}?index={index}&wait=10m", timeout=PATIENCE_S) as reply:
+        with urllib.request.urlopen(f"{url}?index={index}&wait=10m", timeout=TIMEOUT_S) as reply:
             replies.append((reply.status, len(json.load(reply))))
 
     watcher = threading.Thread(target=watch)
     watcher.start()
     events = EventStream(s)
     assert events.until_live() == ["reset", ("present", "web", "10-0-0-1-80", "none", "passing")]
-    with socket.create_connection((s.registry_host, s.registry_port), PATIENCE_S) as idle:
+    with socket.create_connection((s.registry_host, s.registry_port), TIMEOUT_S) as idle:
         wait_until(lambda: s.redis().info("http")["http_waiting"] > 0, what="somebody waits")
         s.replace()
         assert (events.reply.read(), idle.recv(1)) == (b"", b"")
     events.close()
-    watcher.join(PATIENCE_S)
+    watcher.join(TIMEOUT_S)
     assert replies == [(200, 1)]
 
 
@@ -190,7 +190,7 @@ def test_the_service_manager_knows(server, tmp_path):
     path = str(tmp_path / "notify")
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as manager:
         manager.bind(path)
-        manager.settimeout(PATIENCE_S)
+        manager.settimeout(TIMEOUT_S)
         s = server(env={"NOTIFY_SOCKET": path}, **addresses())
         assert manager.recv(100) == b"READY=1"
         s.env = {}

@@ -17,7 +17,7 @@ from listing import ids
 from ports import free_port
 from rollcall_server import ServerError
 from upgrade import NAME, STORES, Successor, addresses, with_registry
-from waiting import PATIENCE_S, lasts, sometimes, wait_until
+from waiting import TIMEOUT_S, lasts, sometimes, wait_until
 
 
 def at_once(x):
@@ -148,12 +148,12 @@ def test_another_format(server):
     with socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET) as listener:
         listener.bind(f"\0rollcalld/{other}")
         listener.listen(1)
-        listener.settimeout(PATIENCE_S)
+        listener.settimeout(TIMEOUT_S)
         done = subprocess.Popen([*s.command, "--replace", "-o", f"dns.listen={other}"], stderr=subprocess.PIPE,
                                 text=True)
         with listener.accept()[0] as old:
             old.send(b"rollcalld 99 7.0.0")
-            stderr = done.communicate(timeout=PATIENCE_S)[1]
+            stderr = done.communicate(timeout=TIMEOUT_S)[1]
             assert "is rollcalld 7.0.0, which does not support a graceful upgrade to" in stderr
     assert done.returncode == 1
 
@@ -169,7 +169,7 @@ def test_strangers_fill_the_queue(server):
                 waiting.append(socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET | socket.SOCK_NONBLOCK))
                 waiting[-1].connect(listener.getsockname())
         done = subprocess.run([*s.command, "--replace", "-o", f"dns.listen={other}"], capture_output=True, text=True,
-                              timeout=PATIENCE_S)
+                              timeout=TIMEOUT_S)
     for one in waiting:
         one.close()
     assert done.returncode == 1 and "connection timed out" in done.stderr
@@ -190,7 +190,7 @@ x.hear()"""
                           env={**os.environ, "PYTHONPATH": os.pathsep.join(sys.path)}) as successor:
         assert successor.stdout.readline() == "ready\n"
         s.stop()
-        assert successor.wait(PATIENCE_S) == -signal.SIGTERM
+        assert successor.wait(TIMEOUT_S) == -signal.SIGTERM
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root can be somebody else")
@@ -205,8 +205,8 @@ except ConnectionError:
     print(b"")"""
     for user, heard in ((65534, "b''"), ("daemon", "b'rollcalld ")):
         done = subprocess.run([sys.executable, "-c", code], user=user, capture_output=True, text=True,
-                              timeout=PATIENCE_S)
+                              timeout=TIMEOUT_S)
         assert done.stdout.startswith(heard), done
-    done = subprocess.run([*s.command, "--replace"], user=65534, capture_output=True, text=True, timeout=PATIENCE_S)
+    done = subprocess.run([*s.command, "--replace"], user=65534, capture_output=True, text=True, timeout=TIMEOUT_S)
     assert "replace it as that user" in done.stderr, done
     s.replace()  # by root, who becomes daemon

@@ -4,7 +4,7 @@ import os
 import socket
 
 from ports import free_port
-from waiting import PATIENCE_S
+from waiting import TIMEOUT_S
 
 NAME = "web.service.local"
 STORES = {"memory": {}, "sqlite": {"store.type": "sqlite", "store.path": "{folder}/registry.db"}}
@@ -20,7 +20,7 @@ class Successor:
 
     def __init__(self, server):
         self.socket = socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET)
-        self.socket.settimeout(PATIENCE_S)
+        self.socket.settimeout(TIMEOUT_S)
         self.socket.connect(f"\0rollcalld/{server.ready['dns'][0]}")
         self.fds = []
 

@@ -18,7 +18,7 @@ import pytest
 from dns_client import extended_error, flags
 from tools import Tool
 from upstream import ADDRESS, Upstream, failed, found, silent
-from waiting import PATIENCE_S, sometimes, wait_until
+from waiting import TIMEOUT_S, sometimes, wait_until
 
 NAME = "www.example.org"
 
@@ -144,7 +144,7 @@ def test_answers_over_tcp_come_when_they_come(server):
 
     def behave(query):
         if query.question[0].name.to_text().startswith("slow"):
-            gate.wait(PATIENCE_S)
+            gate.wait(TIMEOUT_S)
         return found(query)
 
     with Upstream(behave) as u:
@@ -208,7 +208,7 @@ def test_a_thousand_clients_with_one_question_are_one_query(server):
     gate = threading.Event()
 
     def behave(query):
-        gate.wait(PATIENCE_S)
+        gate.wait(TIMEOUT_S)
         return found(query)
 
     with Upstream(behave) as u:

@@ -8,7 +8,7 @@ import pytest
 from http_target import HttpTarget
 from listing import check, instance, state
 from ports import free_port
-from waiting import PATIENCE_S, stays, wait_until
+from waiting import TIMEOUT_S, stays, wait_until
 
 WEB = "web.service.local"
 
@@ -30,7 +30,7 @@ def register(s, port, *checks, id="a", address="127.0.0.1", more=()):
     return s.call("REGISTER", "web", address, port, "ID", id, "TTL", "0", *words, *more)
 
 
-def wait_state(s, wanted, id="a", deadline=PATIENCE_S):
+def wait_state(s, wanted, id="a", deadline=TIMEOUT_S):
     wait_until(lambda: state(s, "web", id) == wanted, deadline, f"{id} is {wanted}")
 
 

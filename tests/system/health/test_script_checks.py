@@ -4,7 +4,7 @@ import os
 import signal
 
 from listing import check, instance, state
-from waiting import PATIENCE_S, wait_until
+from waiting import TIMEOUT_S, wait_until
 
 
 def script_server(server, scripts, more=""):
@@ -28,7 +28,7 @@ def register(s, *checks, id="a", more=()):
     return s.call("REGISTER", "web", "127.0.0.1", 8080, "ID", id, "TTL", "0", *words, *more)
 
 
-def wait_state(s, wanted, deadline=PATIENCE_S):
+def wait_state(s, wanted, deadline=TIMEOUT_S):
     wait_until(lambda: state(s, "web", "a") == wanted, deadline, f"it is {wanted}")
 
 

@@ -16,7 +16,7 @@ import tempfile
 import urllib.error
 import urllib.request
 
-from waiting import PATIENCE_S, wait_until
+from waiting import TIMEOUT_S, wait_until
 
 CHROMIUM = shutil.which("chromium")
 DRIVER = shutil.which("chromedriver")
@@ -70,7 +70,7 @@ class Browser:
         request = urllib.request.Request(self.url + self.session + path, method=method,
                                          data=json.dumps(body or {}).encode() if method == "POST" else None)
         try:
-            with urllib.request.urlopen(request, timeout=PATIENCE_S) as reply:
+            with urllib.request.urlopen(request, timeout=TIMEOUT_S) as reply:
                 return json.load(reply)["value"]
         except urllib.error.HTTPError as error:
             raise BrowserError(json.load(error)["value"]["message"]) from None
@@ -107,7 +107,7 @@ class Browser:
     def type(self, selector, text):
         self._call("POST", f"/element/{self._find(selector)}/value", {"text": text})
 
-    def wait(self, condition, deadline=PATIENCE_S, what="the page"):
+    def wait(self, condition, deadline=TIMEOUT_S, what="the page"):
         return wait_until(condition, deadline, what)
 
     def errors(self):

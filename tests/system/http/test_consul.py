@@ -7,7 +7,7 @@ import json
 import os
 import re
 
-from waiting import PATIENCE_S
+from waiting import TIMEOUT_S
 
 RECORDING = os.path.join(os.path.dirname(os.path.abspath(__file__)), "consul-1.10-http.txt")
 
@@ -103,7 +103,7 @@ def test_the_recording_is_read():
 
 def test_each_reply_has_consuls_status_headers_keys_and_types(server):
     s = server()
-    connection = http.client.HTTPConnection(s.http, timeout=PATIENCE_S)
+    connection = http.client.HTTPConnection(s.http, timeout=TIMEOUT_S)
     for n in range(1, 11):
         service = {"ID": f"user_service-{n}", "Name": "user_service", "Tags": ["v1"], "Address": f"10.0.0.{n}",
                    "Port": 8000 + n, "Meta": {"version": "1.0"},

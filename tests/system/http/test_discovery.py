@@ -13,7 +13,7 @@ import pytest
 from http_client import ask, metrics
 from source_tree import source_path
 from tools import Tool
-from waiting import PATIENCE_S, wait_until
+from waiting import TIMEOUT_S, wait_until
 
 
 def test_metrics_count_what_happens(server):
@@ -107,7 +107,7 @@ scrape_configs:
 
             def ask_prometheus(query):
                 url = f"http://{address}/api/v1/query?query={query}"
-                with urllib.request.urlopen(url, timeout=PATIENCE_S) as reply:
+                with urllib.request.urlopen(url, timeout=TIMEOUT_S) as reply:
                     return json.load(reply)["data"]["result"]
             found = wait_until(lambda: ask_prometheus("rollcall_instances%7Bstate=%22passing%22%7D"))
             assert found[0]["metric"]["id"] == "self" and found[0]["metric"]["service"] == "rollcall"

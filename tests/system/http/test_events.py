@@ -5,8 +5,8 @@ import time
 
 from event_stream import EventStream, brief
 from http_client import TOKENS, ask, count
-from memory import MEASURED, resident_kb, room_kb
-from waiting import PATIENCE_S, sometimes, wait_until
+from memory import MEASURED, resident_kb, scaled_kb
+from waiting import TIMEOUT_S, sometimes, wait_until
 
 
 def test_a_stream_begins_with_what_is_there(server):
@@ -101,11 +101,11 @@ def test_thousands_of_streams_cost_nothing_while_nothing_changes(server):
     before_kb = resident_kb(s.pid)
     readers = []
     for i in range(n):
-        reader = socket.create_connection((host, int(port)), timeout=PATIENCE_S)
+        reader = socket.create_connection((host, int(port)), timeout=TIMEOUT_S)
         reader.sendall(f"GET /v1/events?service=s{i % 100} HTTP/1.1\r\nHost: x\r\n\r\n".encode())
         readers.append(reader)
     wait_until(lambda: count(s, "http_waiting") == n)
-    assert resident_kb(s.pid) - before_kb < room_kb(s.pid, 20 * n)
+    assert resident_kb(s.pid) - before_kb < scaled_kb(s.pid, 20 * n)
 
     def is_quiet():
         """two seconds take a tenth of a second of the processor"""

@@ -9,7 +9,7 @@ import sys
 
 import pytest
 
-from waiting import PATIENCE_S, wait_until
+from waiting import TIMEOUT_S, wait_until
 
 consul = pytest.importorskip("consul")
 
@@ -64,7 +64,7 @@ print(c.health.service("web", index={index}, wait="30s")[1][0]["Service"]["Addre
     client.agent.service.register("api", address="10.0.0.8", port=80)
     assert client.rollcall.redis().info("http")["http_waiting"] == 1  # who waits for one service sleeps on
     client.agent.service.register("web", address="10.0.0.9", port=80)
-    assert waiting.communicate(timeout=PATIENCE_S)[0] == "10.0.0.9\n"
+    assert waiting.communicate(timeout=TIMEOUT_S)[0] == "10.0.0.9\n"
 
 
 def test_python_maintenance_checks_and_catalog(client):
@@ -94,7 +94,7 @@ def test_python_maintenance_checks_and_catalog(client):
 
 def curl(s, path, *args):
     done = subprocess.run(["curl", "-sS", "--max-time", "20", *args, f"http://{s.http}{path}"], capture_output=True,
-                          text=True, timeout=PATIENCE_S)
+                          text=True, timeout=TIMEOUT_S)
     assert done.returncode == 0, done.stderr
     return done.stdout
 
@@ -119,7 +119,7 @@ def node_modules(tmp_path_factory):
     folder = tmp_path_factory.mktemp("npm")
     done = subprocess.run(["npm", "install", "--silent", "--no-audit", "--no-fund", "--prefix", str(folder),
                            "consul@2.0.1", "@creditkarma/consul-client@1.0.0"],
-                          capture_output=True, text=True, timeout=PATIENCE_S)
+                          capture_output=True, text=True, timeout=TIMEOUT_S)
     if done.returncode != 0:
         pytest.skip(f"npm install consul: {done.stderr[-200:]}")
     return folder / "node_modules"
@@ -146,7 +146,7 @@ const consul = new Consul({{host: "{host}", port: {port}}});
   watch.on("error", (e) => {{ console.error(e); process.exit(1); }});
 }})();"""
     done = subprocess.run(["node", "-e", script], env={**os.environ, "NODE_PATH": str(node_modules)},
-                          capture_output=True, text=True, timeout=PATIENCE_S)
+                          capture_output=True, text=True, timeout=TIMEOUT_S)
     assert (done.stdout, done.stderr) == ("[1,0]\n", "")
 
 
@@ -168,6 +168,6 @@ const register = (address) =>
   }});
 }})();"""
     done = subprocess.run(["node", "-e", script], env={**os.environ, "NODE_PATH": str(node_modules)},
-                          capture_output=True, text=True, timeout=PATIENCE_S)
+                          capture_output=True, text=True, timeout=TIMEOUT_S)
     assert (done.stdout, done.stderr) == ('["10.0.0.7:5432","10.0.0.8:5432"]\n', "")
     wait_until(lambda: s.ask("db.service.local", "A") == ["10.0.0.8"])

@@ -8,7 +8,7 @@ import pytest
 
 from event_stream import EventStream, brief
 from http_client import ask, metrics
-from waiting import PATIENCE_S, wait_until
+from waiting import TIMEOUT_S, wait_until
 
 pytestmark = pytest.mark.seconds(120)
 
@@ -67,7 +67,7 @@ def test_a_change_at_one_node_wakes_who_waits_at_another(cluster):
         waiting = pool.submit(found, c[1], f"passing&index={index}&wait=60s")
         wait_until(lambda: c[1].redis().info("http")["http_waiting"] == 1)
         assert ask(c[0], "PUT", "/v1/agent/check/pass/service:w")[0] == 200
-        assert waiting.result(timeout=PATIENCE_S) == [("n0", "10.0.0.1")]
+        assert waiting.result(timeout=TIMEOUT_S) == [("n0", "10.0.0.1")]
 
 
 def test_a_heartbeat_at_another_node_reaches_the_owner(cluster):

@@ -11,12 +11,12 @@ import subprocess
 import time
 
 from http_client import TOKENS, ask, count, register
-from waiting import PATIENCE_S, wait_until
+from waiting import TIMEOUT_S, wait_until
 
 
 def connect(s):
     host, port = s.http.rsplit(":", 1)
-    return socket.create_connection((host, int(port)), timeout=PATIENCE_S)
+    return socket.create_connection((host, int(port)), timeout=TIMEOUT_S)
 
 
 # ── tokens ──
@@ -53,7 +53,7 @@ def test_a_reload_takes_a_token_away_from_who_waits(server, tmp_path):
         wait_until(lambda: count(s, "http_waiting") == 1)
         path.write_text(TOKENS.replace("deploy-12345", "deploy-99999"))
         s.signal(1)
-        assert waiting.result(timeout=PATIENCE_S)[0] == 403
+        assert waiting.result(timeout=TIMEOUT_S)[0] == 403
     path.write_text("broken\n")
     s.signal(1)
     wait_until(lambda: "tokens:1: expected NAME TOKEN" in s.log())
@@ -62,7 +62,7 @@ def test_a_reload_takes_a_token_away_from_who_waits(server, tmp_path):
 
 def test_an_address_beyond_the_loopback_needs_tokens(server):
     done = subprocess.run([os.environ["ROLLCALLD"], "--dev", "--http", "0.0.0.0:0", "-t"], capture_output=True,
-                          text=True, timeout=PATIENCE_S)
+                          text=True, timeout=TIMEOUT_S)
     assert done.returncode != 0 and "set tokens, or insecure = yes" in done.stderr
 
 
@@ -71,7 +71,7 @@ def test_an_address_beyond_the_loopback_needs_tokens(server):
 def certificates(folder):
     """A CA, and a certificate for 127.0.0.1 signed by it, for both sides."""
     def run(*args):
-        return subprocess.run(["openssl", *args], cwd=folder, check=True, capture_output=True, timeout=PATIENCE_S)
+        return subprocess.run(["openssl", *args], cwd=folder, check=True, capture_output=True, timeout=TIMEOUT_S)
 
     run("req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-keyout", "ca.key", "-out",
         "ca.pem", "-subj", "/CN=ca", "-days", "2")
@@ -90,7 +90,7 @@ def test_tls_with_a_client_certificate(server, tmp_path):
     context = ssl.create_default_context(cafile=tmp_path / "ca.pem")
 
     def get():
-        connection = http.client.HTTPSConnection(s.ready["https"][0], timeout=PATIENCE_S, context=context)
+        connection = http.client.HTTPSConnection(s.ready["https"][0], timeout=TIMEOUT_S, context=context)
         connection.request("GET", "/v1/status/leader")
         return connection.getresponse().status
 
@@ -230,7 +230,7 @@ def test_who_sends_no_whole_request_is_cut(server):
         slow.sendall(b"GET /v1/status/leader HTTP/1.1\r\nHost: x\r\n")
         begin = time.monotonic()
         try:
-            while time.monotonic() - begin < PATIENCE_S:  # a byte now and then does not help
+            while time.monotonic() - begin < TIMEOUT_S:  # a byte now and then does not help
                 slow.sendall(b"X")
                 slow.settimeout(0.1)
                 try:
@@ -240,7 +240,7 @@ def test_who_sends_no_whole_request_is_cut(server):
                     pass
         except (ConnectionError, BrokenPipeError):
             pass
-        assert time.monotonic() - begin < PATIENCE_S
+        assert time.monotonic() - begin < TIMEOUT_S
     wait_until(lambda: count(s, "http_connections") == 0)
 
 
@@ -343,11 +343,11 @@ def test_a_change_wakes_those_of_its_service(server):
         api = pool.submit(ask, s, "GET", f"/v1/health/service/api?index={indexes['api']}&wait=60s")
         wait_until(lambda: count(s, "http_waiting") == 21)
         s.call("REGISTER", "web", "10.0.0.2", 80)
-        replies = [f.result(timeout=PATIENCE_S) for f in web]
+        replies = [f.result(timeout=TIMEOUT_S) for f in web]
         assert all(len(json.loads(r[2])) == 2 and int(r[1]["x-consul-index"]) > int(indexes["web"]) for r in replies)
         assert not api.done() and count(s, "http_waiting") == 1
         s.call("DEREGISTER", "api", "10-0-0-1-80")
-        assert json.loads(api.result(timeout=PATIENCE_S)[2]) == []
+        assert json.loads(api.result(timeout=TIMEOUT_S)[2]) == []
 
 
 def test_the_end_of_a_guard_wakes_who_waits(server):

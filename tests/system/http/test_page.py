@@ -9,7 +9,7 @@ import subprocess
 import pytest
 
 import browser
-from waiting import PATIENCE_S, sometimes
+from waiting import TIMEOUT_S, sometimes
 
 if browser.CHROMIUM is None or browser.DRIVER is None:
     pytest.skip("apt-get install chromium chromium-driver", allow_module_level=True)
@@ -208,7 +208,7 @@ def axe(tmp_path_factory):
     folder = tmp_path_factory.mktemp("npm")
     done = subprocess.run(["npm", "install", "--silent", "--no-audit", "--no-fund", "--prefix", str(folder),
                            "axe-core@4"],
-                          capture_output=True, text=True, timeout=PATIENCE_S)
+                          capture_output=True, text=True, timeout=TIMEOUT_S)
     if done.returncode != 0:
         pytest.skip(f"npm install axe-core: {done.stderr[-200:]}")
     return (folder / "node_modules/axe-core/axe.min.js").read_text()

@@ -14,7 +14,7 @@ import pytest
 
 import hosts
 from dns_client import split_address
-from waiting import PATIENCE_S, wait_until
+from waiting import TIMEOUT_S, wait_until
 
 NAME = "web.service.local"
 
@@ -114,7 +114,7 @@ def test_one_address_cannot_have_all_connections(server):
         tcp.socket.close()
 
 
-@pytest.mark.skipif(hosts.why_not() is not None or os.geteuid() != 0, reason=hosts.why_not() or "needs root")
+@pytest.mark.skipif(hosts.skip_reason() is not None or os.geteuid() != 0, reason=hosts.skip_reason() or "needs root")
 def test_a_64_of_ipv6_is_one_client(server):
     """A host has all its addresses. Its cookies are still those of one."""
     with contextlib.closing(hosts.Namespace()) as host, host:
@@ -125,7 +125,7 @@ def test_a_64_of_ipv6_is_one_client(server):
                    dns="[2001:db8::1]:0")
 
         def connect(address):
-            return socket.create_connection((s.dns.host, s.dns.port), PATIENCE_S, source_address=(address, 0))
+            return socket.create_connection((s.dns.host, s.dns.port), TIMEOUT_S, source_address=(address, 0))
 
         held = [connect("2001:db8::2"), connect("2001:db8::3")]
         wait_until(lambda: counter(s, "tcp_open") == 2, what="both are accepted")
@@ -200,7 +200,7 @@ def test_a_flood_of_connections_that_reset(server):
     s = server()
     s.call("REGISTER", "web", "10.0.0.1", 80)
     for _ in range(500):
-        with socket.create_connection(split_address(s.ready["dns"][0]), PATIENCE_S) as c:
+        with socket.create_connection(split_address(s.ready["dns"][0]), TIMEOUT_S) as c:
             c.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
             c.sendall(b"\x00\x1d" + question()[:7])
     wait_until(lambda: counter(s, "tcp_open") == 0, what="all are gone")

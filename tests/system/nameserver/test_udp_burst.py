@@ -7,7 +7,7 @@ import struct
 import dns.message
 
 from dns_client import split_address
-from waiting import PATIENCE_S, stays, wait_until
+from waiting import TIMEOUT_S, stays, wait_until
 
 SOCKETS, EACH = 5, 80  # together they fit a receive buffer of 208 KiB, Linux' default limit
 
@@ -25,7 +25,7 @@ def burst(s, sockets, query):
     for i, client in enumerate(sockets):
         for k in range(EACH):
             client.send(struct.pack("!H", i * EACH + k) + query[2:])
-    tcp = socket.create_connection(sockets[0].getpeername(), PATIENCE_S)
+    tcp = socket.create_connection(sockets[0].getpeername(), TIMEOUT_S)
     tcp.sendall(struct.pack("!H", len(query)) + query)
     s.signal(signal.SIGCONT)
     return tcp
@@ -33,7 +33,7 @@ def burst(s, sockets, query):
 
 def hear(client, ids, query):
     """All answers of one client. What a busy machine lost on the way is asked again, as resolvers do."""
-    missing, patience = set(ids), PATIENCE_S  # tries of a second
+    missing, patience = set(ids), TIMEOUT_S  # tries of a second
     while missing:
         try:
             missing.discard(struct.unpack("!H", client.recv(4096)[:2])[0])

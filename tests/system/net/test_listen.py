@@ -11,7 +11,7 @@ import tempfile
 import pytest
 
 from dns_client import DnsClient, split_address
-from waiting import PATIENCE_S, wait_until
+from waiting import TIMEOUT_S, wait_until
 
 
 def ask_all(address, name, times=16):
@@ -24,7 +24,7 @@ def ask_all(address, name, times=16):
 
 def run_rollcalld(*args):
     return subprocess.run([os.environ["ROLLCALLD"], *args, "-o", "http.listen="], stdin=subprocess.DEVNULL,
-                          capture_output=True, text=True, timeout=PATIENCE_S)
+                          capture_output=True, text=True, timeout=TIMEOUT_S)
 
 
 def test_both_families_both_transports_two_workers(server):
@@ -238,7 +238,7 @@ def test_without_privileges_the_hint_says_what_is_missing(server):
     done = subprocess.run(["setpriv", "--reuid=65534", "--regid=65534", "--clear-groups", "--inh-caps=-all",
                            os.environ["ROLLCALLD"], "--dev", "--dns", "127.0.0.1:53", "--registry", "127.0.0.1:0",
                            "-o", "http.listen="],
-                          capture_output=True, text=True, timeout=PATIENCE_S, cwd="/")
+                          capture_output=True, text=True, timeout=TIMEOUT_S, cwd="/")
     if done.returncode == 126:
         pytest.skip("the build folder is closed to others")
     assert done.returncode == 1

@@ -6,7 +6,7 @@ import subprocess
 import sys
 
 from ports import free_port
-from waiting import PATIENCE_S
+from waiting import TIMEOUT_S
 
 LAUNCHER = os.path.join(os.path.dirname(__file__), "with_sockets.py")
 
@@ -26,7 +26,7 @@ def test_they_are_used_and_stay(server, tmp_path):
         for _ in range(10):
             assert s.ask("web.service.local", "A") == s.ask("web.service.local", "A", tcp=True) == ["10.0.0.1"]
         with socket.socket(socket.AF_UNIX) as c:
-            c.settimeout(PATIENCE_S)
+            c.settimeout(TIMEOUT_S)
             c.connect(unix)
             c.sendall(b"PING\r\n")
             assert c.recv(100) == b"+PONG\r\n"
@@ -64,5 +64,5 @@ s.bind(("::", {port}))
 os.dup2(os.dup(s.fileno()), 3)
 os.environ.update(LISTEN_PID=str(os.getpid()), LISTEN_FDS="1")
 os.execv({os.environ["ROLLCALLD"]!r}, ["rollcalld", "--dev", "-o", "dns.listen=[::]:{port}"])"""
-    done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, timeout=PATIENCE_S)
+    done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, timeout=TIMEOUT_S)
     assert done.returncode == 1 and "set BindIPv6Only=ipv6-only in its socket unit" in done.stderr

@@ -17,7 +17,7 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 import pytest
 
 from smtp_server import Mailbox, SilentMailbox, smtp
-from waiting import PATIENCE_S, wait_until
+from waiting import TIMEOUT_S, wait_until
 
 
 class Hook:
@@ -34,7 +34,7 @@ class Hook:
             def do_POST(self):
                 body = self.rfile.read(int(self.headers["Content-Length"]))
                 hook.requests.append((self.command, self.path, dict(self.headers), body))
-                hook.is_open.wait(PATIENCE_S)
+                hook.is_open.wait(TIMEOUT_S)
                 self.send_response(hook.statuses.pop(0) if hook.statuses else 400 if b"GTUBE" in body else 200)
                 self.end_headers()
                 self.wfile.write(f"you sent {self.headers['Authorization']} to {self.path}\n".encode())
@@ -163,7 +163,7 @@ def world(tmp_path_factory, module_server):
 def try_one(server, name):
     """What `rollcall notify test NAME` says: (exit status, standard output, standard error)."""
     done = subprocess.run([server.client, "--server", f"unix:{server.unix_path}", "notify", "test", name],
-                          capture_output=True, text=True, timeout=PATIENCE_S + 60, check=False)
+                          capture_output=True, text=True, timeout=TIMEOUT_S + 60, check=False)
     assert not re.search("sesame|" + LOGIN, done.stdout + done.stderr), "a secret is shown"
     return done.returncode, done.stdout, done.stderr
 
@@ -234,12 +234,12 @@ def test_a_mail_server_that_says_nothing_keeps_nobody(server, mute_at):
     s = server(config=section)
     waiting = subprocess.Popen([s.client, "--server", f"unix:{s.unix_path}", "notify", "test", "silent"],
                                stdout=subprocess.DEVNULL, stderr=subprocess.PIPE, text=True)
-    assert silent.is_mute.wait(PATIENCE_S)
+    assert silent.is_mute.wait(TIMEOUT_S)
     assert_fails(s, "silent", "", "a test notification for silent is already in progress")
     assert waiting.poll() is None
     s.write("rollcalld.conf", section + "from = registry@example.org\n")
     s.signal(signal.SIGHUP)
-    assert "delivery canceled" in waiting.communicate(timeout=PATIENCE_S)[1]
+    assert "delivery canceled" in waiting.communicate(timeout=TIMEOUT_S)[1]
     s.call("PING")
     silent.close()
 

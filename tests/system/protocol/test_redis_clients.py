@@ -17,7 +17,7 @@ import redis
 from resp_client import RespClient
 from rollcall_server import LEASE_S
 from source_tree import source_path
-from waiting import PATIENCE_S, wait_until
+from waiting import TIMEOUT_S, wait_until
 
 
 def pairs(flat):
@@ -93,7 +93,7 @@ class Terminal:
     def type(self, text, until):
         """Types a line; returns what the program prints up to `until`."""
         os.write(self.fd, text.encode() + b"\n")
-        seen, end = "", time.monotonic() + PATIENCE_S
+        seen, end = "", time.monotonic() + TIMEOUT_S
         while until not in seen:
             assert select.select([self.fd], [], [], max(0, end - time.monotonic()))[0], seen
             seen += os.read(self.fd, 65536).decode()
@@ -122,7 +122,7 @@ def test_redis_benchmark_renews(server):
     s.call("REGISTER", "web", "10.0.0.5", 80, "ID", "a", "TTL", "1h")
     done = subprocess.run(["redis-benchmark", "-h", s.registry_host, "-p", str(s.registry_port), "-n", "100000",
                            "-P", "64", "-c", "20", "RENEW", "web", "a"], capture_output=True, text=True,
-                          timeout=PATIENCE_S)
+                          timeout=TIMEOUT_S)
     assert done.returncode == 0, done.stdout + done.stderr
     assert "Error" not in done.stdout + done.stderr and "WARNING" not in done.stderr
     info = s.redis().info("registry")
@@ -133,7 +133,7 @@ def test_redis_benchmark_renews(server):
 
 def nc(text, *args):
     return subprocess.run(["nc", "-N", *args], input=text.encode(), capture_output=True,
-                          timeout=PATIENCE_S).stdout.decode()
+                          timeout=TIMEOUT_S).stdout.decode()
 
 
 def test_nc_gets_every_reply_before_the_end(server):

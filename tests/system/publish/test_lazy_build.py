@@ -11,7 +11,7 @@ import pytest
 
 from dns_client import split_address
 from stopped_thread import StoppedThread
-from waiting import PATIENCE_S, wait_until
+from waiting import TIMEOUT_S, wait_until
 
 DOMAIN = "service.local"
 SERVICES = 1000
@@ -94,7 +94,7 @@ def test_a_popular_name_that_is_cold(server):
     s = server(options={"server.workers": 1})
     s.call("REGISTER", "web", "10.0.0.1", 80)
     s.call("REGISTER", "other", "10.0.0.2", 80)
-    if (reason := StoppedThread.why_not(s.pid)) is not None:
+    if (reason := StoppedThread.skip_reason(s.pid)) is not None:
         pytest.skip(reason)
     address = split_address(s.ready["dns"][0])
     before = figures(s)
@@ -104,7 +104,7 @@ def test_a_popular_name_that_is_cold(server):
         for _ in range(BURSTS):
             sockets.append(socket.socket(socket.AF_INET, socket.SOCK_DGRAM))
             sockets[-1].connect(address)
-            sockets[-1].settimeout(PATIENCE_S)
+            sockets[-1].settimeout(TIMEOUT_S)
             for k in range(EACH):
                 sockets[-1].send(struct.pack("!H", k) + queries[k % 2])
             wait_until(lambda: unread(address[1]) == 0, what="the questions are read")

@@ -6,7 +6,7 @@ import struct
 import pytest
 
 from dns_client import split_address
-from waiting import PATIENCE_S
+from waiting import TIMEOUT_S
 
 SOCKETS = 16  # the kernel chooses the worker by the ports, so some go to each
 N = 10000
@@ -20,10 +20,10 @@ class Bare:
         self.udp = []
         for _ in range(SOCKETS):
             u = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
-            u.settimeout(PATIENCE_S)
+            u.settimeout(TIMEOUT_S)
             u.connect((host, port))
             self.udp.append(u)
-        self.control = socket.create_connection(split_address(s.ready["registry"][0]), PATIENCE_S)
+        self.control = socket.create_connection(split_address(s.ready["registry"][0]), TIMEOUT_S)
         self.control.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
 
     def command(self, line, end):

@@ -11,7 +11,7 @@ import pytest
 import redis
 
 from source_tree import source_path
-from waiting import PATIENCE_S, wait_until
+from waiting import TIMEOUT_S, wait_until
 
 FOLDER = "services.d"
 A = "10.0.0.5:8080"
@@ -123,14 +123,14 @@ def test_a_file_that_is_wrong_at_the_start_is_said_and_others_are_served(site):
 def test_minus_t_refuses_what_a_start_only_tells(site):
     s = site({"web.json": text(web=[A])})
     command = [*s.command, "-t"]
-    assert subprocess.run(command, capture_output=True, timeout=PATIENCE_S).returncode == 0
+    assert subprocess.run(command, capture_output=True, timeout=TIMEOUT_S).returncode == 0
     (s.services / "b.json").write_text('{"services": [\n{"name": "x"}]}')
     (s.services / "z.json").write_text(text(web=[A]))
-    done = subprocess.run(command, capture_output=True, text=True, timeout=PATIENCE_S)
+    done = subprocess.run(command, capture_output=True, text=True, timeout=TIMEOUT_S)
     assert done.returncode == 1
     assert "b.json:2: services[0]: \"address\" is missing" in done.stderr
     assert subprocess.run([*command, "-o", "registry.services_dir="], capture_output=True,
-                          timeout=PATIENCE_S).returncode == 0
+                          timeout=TIMEOUT_S).returncode == 0
     assert "z.json:1: instance \"10-0-0-5-8080\" of service \"web\" is already defined in web.json:1" in done.stderr
 
 

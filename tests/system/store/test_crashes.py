@@ -4,7 +4,7 @@ import random
 
 import pytest
 
-from store_kills import Kills, choose_seed, judge
+from store_kills import Kills, choose_seed, verify
 
 RATE = 3000      # asked for; 2,000 a second is what the project promises to survive
 KILLS = 20
@@ -13,5 +13,5 @@ KILLS = 20
 @pytest.mark.seconds(300)
 def test_kills():
     number = choose_seed()
-    seen = judge(Kills(random.Random(number), RATE), number, KILLS)
+    seen = verify(Kills(random.Random(number), RATE), number, KILLS)
     assert seen["refused"] == 0

@@ -17,15 +17,15 @@ from http_target import HttpTarget
 from listing import instance, state
 from resp_client import Error, RespClient
 from rollcall_server import LEASE_S, ServerError
-from store_kills import Kills, choose_seed, faulty_server, judge, new_server, slow_down, steer
-from waiting import PATIENCE_S, wait_until
+from store_kills import Kills, choose_seed, faulty_server, verify, new_server, slow_down, inject
+from waiting import TIMEOUT_S, wait_until
 
 NAME = "web.service.local"
 
 
 @pytest.fixture(autouse=True)
 def needs_a_faulty_disk():
-    missing = fault_disk.why_not()
+    missing = fault_disk.skip_reason()
     if missing:
         pytest.fail(missing) if os.environ.get("ROLLCALL_TESTS_REQUIRED") else pytest.skip(missing)
 
@@ -169,7 +169,7 @@ def test_a_disk_that_hangs_keeps_nobody_in_the_answers(faulty):
         assert not replies and (state(s, "web", "ends"), state(s, "web", "fails")) == ("lost", "critical")
         assert "disk I/O is stalled" in s.call("INFO", "store")["store_failing"]
         disk.heal()
-        writer.join(PATIENCE_S)
+        writer.join(TIMEOUT_S)
         assert replies[0][0] == "new"
         wait_until(lambda: instance(s, "web", "ends") is None)
         wait_until(lambda: s.call("INFO", "store")["store_failing"] == "")
@@ -197,7 +197,7 @@ def test_faults_while_it_starts(faulty):
 def test_kills_while_the_disk_fails():
     number = choose_seed()
     server, disk = faulty_server(number)
-    seen = judge(Kills(random.Random(number), disk=disk, server=server, steer=steer), number, 6)
+    seen = verify(Kills(random.Random(number), disk=disk, server=server, inject=inject), number, 6)
     assert seen["refused"] > 0 and disk.all_faults() > 0
 
 
@@ -206,7 +206,7 @@ def test_power_failures():
     """What was not synced is lost in part: no acknowledged write may be among it."""
     number = choose_seed()
     server, disk = faulty_server(number, keeps_synced=True)
-    seen = judge(Kills(random.Random(number), disk=disk, server=server, steer=slow_down), number, 6)
+    seen = verify(Kills(random.Random(number), disk=disk, server=server, inject=slow_down), number, 6)
     assert seen["sectors lost"] > 0
 
 

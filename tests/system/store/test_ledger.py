@@ -26,9 +26,9 @@ def book(*ops, answered):
     return ledger
 
 
-def complaints(ledger, found):
-    ledger.judge(found)
-    return ledger.complaints
+def violations(ledger, found):
+    ledger.verify(found)
+    return ledger.violations
 
 
 # ── the book ──
@@ -50,7 +50,7 @@ def complaints(ledger, found):
     ([(PUT, 1)], 1, {KEY: (1, False), ("web", "b"): (7, False)}, False),  # from nowhere
 ])
 def test_what_may_be_there_after_a_crash(ops, answered, found, is_right):
-    assert (complaints(book(*ops, answered=answered), found) == []) == is_right
+    assert (violations(book(*ops, answered=answered), found) == []) == is_right
 
 
 def test_a_refused_op_may_come_back_only_before_the_next_commit():
@@ -59,7 +59,7 @@ def test_a_refused_op_may_come_back_only_before_the_next_commit():
     assert ledger.allowed(ledger.entries[KEY]) == {(1, False), (2, False)}
     ledger.sent(("web", "b"), (PUT, 3))
     ledger.acknowledged(("web", "b"))
-    assert complaints(ledger, {KEY: (2, False), ("web", "b"): (3, False)})
+    assert violations(ledger, {KEY: (2, False), ("web", "b"): (3, False)})
 
 
 def test_an_answer_without_a_write_ends_no_doubt():
@@ -71,38 +71,38 @@ def test_an_answer_without_a_write_ends_no_doubt():
 
 def test_on_a_disk_that_fails_one_may_have_been_refused_unheard():
     ops = [(PUT, 1), (PUT, 2), (DRAIN, True)]
-    assert complaints(book(*ops, answered=1), {KEY: (1, True)})
+    assert violations(book(*ops, answered=1), {KEY: (1, True)})
     unsure = book(*ops, answered=1)
     unsure.may_refuse = True
-    assert not complaints(unsure, {KEY: (1, True)})
+    assert not violations(unsure, {KEY: (1, True)})
 
 
 def test_what_was_found_counts_from_then_on():
     ledger = book((PUT, 1), (PUT, 2), answered=1)
-    assert not complaints(ledger, {KEY: (2, False)})
-    assert complaints(ledger, {KEY: (1, False)})
+    assert not violations(ledger, {KEY: (2, False)})
+    assert violations(ledger, {KEY: (1, False)})
 
 
 def test_revisions_do_not_repeat():
     ledger = Ledger()
     ledger.revision(5)
     ledger.revision(6)
-    assert not ledger.complaints
+    assert not ledger.violations
     ledger.revision(6)
-    assert len(ledger.complaints) == 1
-    ledger.judge({})
+    assert len(ledger.violations) == 1
+    ledger.verify({})
     ledger.revision(6)
-    assert len(ledger.complaints) == 2
+    assert len(ledger.violations) == 2
     ledger.revision_seen(5)
-    assert len(ledger.complaints) == 3
+    assert len(ledger.violations) == 3
     ledger.revision(7)
-    assert len(ledger.complaints) == 3
+    assert len(ledger.violations) == 3
 
 
 def test_a_server_that_says_it_had_what_it_had_not():
     ledger = book((PUT, 1), (DELETE,), answered=1)
     ledger.acknowledged(KEY, found_one=False)
-    assert len(ledger.complaints) == 1
+    assert len(ledger.violations) == 1
 
 
 def test_a_mixture_of_two_descriptions_is_seen():
@@ -140,7 +140,7 @@ for line in sys.stdin:
 
 @pytest.fixture
 def disk(tmp_path):
-    missing = fault_disk.why_not()
+    missing = fault_disk.skip_reason()
     if missing:
         pytest.fail(missing) if os.environ.get("ROLLCALL_TESTS_REQUIRED") else pytest.skip(missing)
     return fault_disk.FaultDisk(str(tmp_path / "file"), str(tmp_path), keeps_synced=True)

@@ -15,49 +15,49 @@ ADOPTION_S = 2.0  # from the end of a session until others have taken its instan
 MARGIN_S = 1.0    # for a busy machine, and the time between two looks
 
 
-def judge(book, troubles, timing):
-    return book.complaints + histories(book) + revisions(book) + ends(book, troubles, timing)
+def verify(history, faults, timing):
+    return history.violations + histories(history) + revisions(history) + ends(history, faults, timing)
 
 
 # ── writes and consistent reads ──
 
-def histories(book):
-    complaints = []
-    for key, ops in sorted(book.ops.items()):
+def histories(history):
+    violations = []
+    for key, ops in sorted(history.ops.items()):
         for op in ops:
-            shown = book.shown.get((*key, op.value), math.inf) if op.kind == linearizable.PUT else math.inf
+            shown = history.shown.get((*key, op.value), math.inf) if op.kind == linearizable.PUT else math.inf
             if shown < op.begin:
-                complaints.append(f"{key}: {op} was seen at {shown:.3f} already")
+                violations.append(f"{key}: {op} was seen at {shown:.3f} already")
             op.end = min(op.end, shown)  # whoever could see it knows that it had happened
-        complaint = linearizable.judge(ops)
-        if complaint is not None:
-            complaints.append(f"{key}: {complaint}")
-    return complaints
+        violation = linearizable.verify(ops)
+        if violation is not None:
+            violations.append(f"{key}: {violation}")
+    return violations
 
 
-def revisions(book):
+def revisions(history):
     """Who registers after somebody else had his answer gets a higher revision, whatever the node."""
-    complaints, highest = [], -1
-    ended = iter(sorted((end, revision >> book.revision_bits) for _, end, revision in book.revisions))
+    violations, highest = [], -1
+    ended = iter(sorted((end, revision >> history.revision_bits) for _, end, revision in history.revisions))
     at, revision = next(ended, (math.inf, 0))
-    for begin, _, mine in sorted(book.revisions):
+    for begin, _, mine in sorted(history.revisions):
         while at < begin:
             highest = max(highest, revision)
             at, revision = next(ended, (math.inf, 0))
-        if mine >> book.revision_bits <= highest:
-            complaints.append(f"a registration begun at {begin:.3f} has revision {mine}, no more than one that was "
+        if mine >> history.revision_bits <= highest:
+            violations.append(f"a registration begun at {begin:.3f} has revision {mine}, no more than one that was "
                               "answered before")
-    return complaints
+    return violations
 
 
 # ── leases that nobody renews ──
 
-def latest_end(renewed, troubles, timing):
+def latest_end(renewed, faults, timing):
     """When an instance is gone at the latest that was renewed then for the last time. Trouble has an aftermath: a
     member of etcd that was cut off makes the others elect a leader when it is back, and time without one does not
     count."""
     keeps = SHORT_LEASE_S * 1.001 + timing.freshness_s
-    limit, left = renewed + keeps + MARGIN_S, sorted(troubles)
+    limit, left = renewed + keeps + MARGIN_S, sorted(faults)
     while left and left[0][0] < limit:
         begin, end = left.pop(0)
         if end > renewed:
@@ -66,11 +66,11 @@ def latest_end(renewed, troubles, timing):
     return limit
 
 
-def ends(book, troubles, timing):
-    complaints, troubles = [], [*troubles, *book.silences]
-    for renewed, gone, name in book.given_up:
-        limit = latest_end(renewed, troubles, timing)
+def ends(history, faults, timing):
+    violations, faults = [], [*faults, *history.outages]
+    for renewed, gone, name in history.abandoned:
+        limit = latest_end(renewed, faults, timing)
         if gone != math.inf and gone > limit:
-            complaints.append(f"{name}: last renewed at {renewed:.3f}, still there {gone - limit:.3f} s after the "
+            violations.append(f"{name}: last renewed at {renewed:.3f}, still there {gone - limit:.3f} s after the "
                               "latest end")
-    return complaints
+    return violations
