@@ -1,9 +1,8 @@
-"""What an answer costs: CPU time of the server per answered question, beside a bare echo of datagrams of the same
-sizes and beside other servers with the same records.
+"""Measures server CPU time per DNS query, compared with a UDP echo server and with other name servers.
 
-All servers run at the same time, each on the server's core; one slice after the other is measured, every scenario and
-every server once in a round, so that what else the machine does hits all of them. Ratios are those of two slices of
-one round; what is reported is the median of the rounds."""
+All servers share one core and receive load in turn. A slice is one short measurement, and a round has one slice per
+scenario and server, so background noise affects all servers alike. Ratios compare slices of the same round. The report
+shows the median over all rounds."""
 
 import contextlib
 import os
@@ -16,23 +15,23 @@ import servers
 from servers import finish, load
 
 TITLE = "Answers"
-MARGIN_S = 0.25  # seconds that changes go on before and after what is measured beside them
-MIX_PER_S = 20000    # half of them renewals, half changes: replacements, arrivals, departures
+MARGIN_S = 0.25  # The write load starts this long before a measurement and ends this long after it.
+MIX_PER_S = 20000    # half renewals, half changes (updates, registrations and deregistrations)
 
-# key: (what, type, one name or all services)
+# key: (title, query type, one name or all services)
 PLAIN = {
     "a1": ("A x 10, one name", "A", "one"),
     "srv1": ("SRV x 10 with additional addresses, one name", "SRV", "one"),
     "a10k": ("A x 10, {services:,} names at random", "A", "all"),
     "srv10k": ("SRV x 10 with additional addresses, {services:,} names at random", "SRV", "all"),
 }
-# key: (what, plain scenario)
+# key: (title, baseline scenario in PLAIN)
 CHANGING = {
     "a1-changes": ("A x 10, one name, while 10,000 instances change and 10,000 leases are renewed per second", "a1"),
     "a10k-changes": ("A x 10, names at random, while 10,000 instances change and 10,000 leases are renewed per second",
                      "a10k"),
 }
-PACED = {f"{key}, {share} %": (key, share) for key in ("a1", "srv1") for share in (5, 50)}  # of saturation
+PACED = {f"{key}, {share} %": (key, share) for key in ("a1", "srv1") for share in (5, 50)}  # % of peak throughput
 DEFAULTS = {"pairs": 31, "seconds": 0.25, "services": 10000, "large": 100000}
 QUICK = {"pairs": 1, "seconds": 0.2, "services": 50, "large": 100}
 SCENARIOS = [*PLAIN, *CHANGING, "regions", "paced", "million"]
@@ -43,7 +42,7 @@ class Bench:
     def __init__(self, args, folder, progress):
         self.args, self.folder, self.progress = args, folder, progress
         self.open, self.servers, self.generators, self.echoes = [], {}, {}, {}
-        self.sizes = {}  # scenario -> server -> {question: answer}
+        self.sizes = {}  # scenario -> server -> {query size: response size range}
         self.skipped = []
         self.results = {}  # (scenario, server) -> [slice]
         self.regional = None  # rollcalld with regions
@@ -83,7 +82,7 @@ class Bench:
         return server
 
     def start_plain(self, key):
-        """Generator, echo and sizes of a scenario; all servers know its names afterwards."""
+        """Starts the generator and the echo server for a scenario, and warms up every server."""
         what, kind, which = PLAIN[key]
         path = os.path.join(self.folder, key)
         names.write_services(path, 1 if which == "one" else self.args.services, [kind])
@@ -96,7 +95,8 @@ class Bench:
         return servers.Echo(self.args.build, {length: most for length, (_, most) in sizes.items()}, 3600)
 
     def start_regions(self):
-        """The name of a1 with as many instances in each region: those of the clients' region are answered."""
+        """Starts a server that has ten instances of one service in each region and returns those of the client's
+        region."""
         config = os.path.join(self.folder, "regions.conf")
         with open(config, "w", encoding="ascii") as f:
             f.writelines(f"[region {name}]\nsubnets = {subnets}\n" for name, subnets in REGIONS.items())
@@ -107,7 +107,7 @@ class Bench:
         self.generators["a1"].warm(self.regional)
 
     def start_million(self):
-        """A server of its own with ten times the services: every name of it, against those of one service."""
+        """Starts a separate large server, to compare queries for all its names with queries for one service."""
         self.servers["million"] = server = self.register(self.args.large)
         for key, count in (("few", 1), ("many", self.args.large)):
             path = os.path.join(self.folder, key)
@@ -121,7 +121,7 @@ class Bench:
     # ── slices ──
 
     def measure(self, server, begin):
-        """One slice: what `begin` starts, and the CPU time of the server meanwhile."""
+        """Runs the load function `begin` and returns its counters together with the server's CPU usage."""
         before = machine.cpu_by_thread(server.pid)
         counts = begin()
         after = machine.cpu_by_thread(server.pid)
@@ -139,7 +139,7 @@ class Bench:
         self.results.setdefault((key, name), []).append(slice_)
 
     def changing(self, key):
-        """A slice beside changes: they begin before it and end after it."""
+        """Measures queries while the registry is under write load."""
         server = self.servers["rollcalld"]
         count = self.args.services * names.PER_SERVICE
         mix = load(self.args.build, server.registry, "mix", 0, count, MIX_PER_S, self.args.seconds + 2 * MARGIN_S,
@@ -161,7 +161,8 @@ class Bench:
             self.results.setdefault((f"paced {pace}", name), []).append(counts)
 
     def set_rates(self):
-        """Shares of what rollcalld answers at most, rounded: the same for all servers in all rounds."""
+        """Derives the fixed query rates from the peak throughput of rollcalld. All servers and rounds use the same
+        rates."""
         server = self.servers["rollcalld"]
         for pace, (key, share) in PACED.items():
             seen = self.generators[key].do("saturate", server.port, self.args.seconds, self.args.window, 1)
@@ -200,7 +201,7 @@ class Bench:
                 if name != "million":
                     self.progress.step(f"{self.where}: {key}, {name}", cost)
                     self.saturate(key, name, server, key)
-            if key == "a1" and self.wants("regions"):  # next to what it is compared with: the machine has its moods
+            if key == "a1" and self.wants("regions"):  # Run right after the baseline to limit noise.
                 self.progress.step(f"{self.where}: regions", cost)
                 self.saturate("regions", "rollcalld", self.regional, "a1")
         for key in filter(self.wants, CHANGING):
@@ -225,7 +226,7 @@ class Bench:
 
 
 def run(args, folder, progress):
-    """The section's text."""
+    """Runs the benchmark and returns its report section."""
     import answers_report
     with contextlib.closing(Bench(args, folder, progress)) as bench:
         bench.run()

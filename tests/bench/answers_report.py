@@ -1,4 +1,4 @@
-"""The section "Answers": a table for each scenario, and the bars."""
+"""Formats the results of answers.py: one table per scenario, and the performance goals."""
 
 from statistics import median
 
@@ -9,12 +9,12 @@ from servers import Gdnsd
 
 
 def ratios(bench, over, under, metric="us"):
-    """Of two series of slices, round by round; empty if one of them was not measured."""
+    """Returns the per-round ratios of two measurement series, or an empty list if either is missing."""
     return [a[metric] / b[metric] for a, b in zip(bench.results.get(over, []), bench.results.get(under, []))]
 
 
 def faults(slices):
-    """Answers that were wrong, questions without one; as a share of all, or "none"."""
+    """Formats the number of lost or incorrectly answered queries as "N of TOTAL" or "none"."""
     bad, sent = sum(s["wrong"] + s["missing"] for s in slices), sum(s["sent"] for s in slices)
     return "none" if bad == 0 else f"{bad} of {sent:,}"
 

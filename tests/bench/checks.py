@@ -1,5 +1,5 @@
-"""10,000 HTTP checks every ten seconds: do they start in time, is none left out, and what do they cost? The targets
-are as many addresses of the loopback network, behind one program that keeps connections open (tests/bench/target)."""
+"""Measures the scheduling delay and CPU cost of 10,000 HTTP health checks at a ten-second interval. Each check has its
+own loopback address. tests/bench/target serves all of them with keep-alive."""
 
 import os
 import subprocess
@@ -12,7 +12,7 @@ import servers
 TITLE = "Checks"
 DEFAULTS = {"seconds": 60.0, "services": 1000}
 QUICK = {"seconds": 1.0, "services": 5}
-LATE_MS = 200      # the bar: 99 of 100 start within it
+LATE_MS = 200      # The goal is that 99 % of the probes start within this delay.
 SETTLE_SECONDS = 120
 
 
@@ -25,7 +25,7 @@ class Target:
         self.connections = self.requests = None
 
     def stop(self):
-        """It says at its end what it saw."""
+        """Stops the target and reads the connection and request counts that it prints on exit."""
         if self.process.poll() is None:
             self.process.stdin.close()
             self.connections, self.requests = map(int, self.process.stdout.readline().split())
@@ -34,13 +34,13 @@ class Target:
 
 
 def late_steps(info):
-    """The limits that the server counts late starts by, in ms."""
+    """Returns the thresholds of the probe delay counters in INFO, in milliseconds."""
     prefix, suffix = "probes_later_than_", "ms"
     return [int(key[len(prefix):-len(suffix)]) for key in info if key.startswith(prefix)]
 
 
 def settle(server, count, interval_s, progress):
-    """Until each has had its first check, and one interval more: they begin as fast as they register, all at once."""
+    """Waits until all instances pass, plus one interval, to exclude the initial burst of probes."""
     progress.step("the first check of each", 2 * interval_s)
     servers.wait_for("the first check of each", lambda: int(server.info()["state_passing"]) == count, SETTLE_SECONDS)
     time.sleep(interval_s)
@@ -100,5 +100,5 @@ def text(seen):
 
 
 def run(args, folder, progress):
-    """The section's text."""
+    """Runs the benchmark and returns its report section."""
     return text(measure(args, folder, progress))

@@ -1,8 +1,7 @@
-"""Three members of etcd and three nodes on this machine, beside what etcd does by itself: how soon a registration is
-visible at another node, how many a second, what renewals cost etcd, how long the instances of a dead node are without
-an owner, and what a start costs.
+"""Benchmarks three nodes on three etcd members: replication latency, registration throughput, etcd writes caused by
+renewals, failover time and startup cost.
 
-Seven processes and the load share two cores, so times are compared only with those of etcd in the same seconds."""
+All processes share two cores, so timings are compared only with those of plain etcd in the same round."""
 
 import contextlib
 import os
@@ -23,11 +22,11 @@ TITLE = "Cluster"
 DEFAULTS = {"pairs": 5, "seconds": 2.0, "services": 10000}
 QUICK = {"pairs": 1, "seconds": 0.2, "services": 30}
 NODES = 3
-LEASE = "10m"            # nobody lapses by accident while the machine is busy
+LEASE = "10m"            # long enough that no lease expires on a slow machine
 SESSION_S = 6
-RENEWALS_PER_S = 3000    # a lease of half a minute, renewed at a third of it, by 30,000 instances
-PAUSE_US = 2000          # between writes whose way is measured
-SAMPLES_PER_S = 60          # of each kind, about
+RENEWALS_PER_S = 3000    # equivalent to 30,000 instances that renew every 10 s
+PAUSE_US = 2000          # pause between latency samples
+SAMPLES_PER_S = 60          # approximate, for each of etcd and rollcalld
 ADOPTION_S = 5
 QUERIES_PER_S = 2000
 VISIBLE_MS = 1
@@ -36,7 +35,7 @@ STARTS = 3
 
 
 class Node(servers.Rollcalld):
-    """One of the cluster, on both cores."""
+    """A cluster node that may run on both cores."""
 
     def __init__(self, build, number, etcd):
         super().__init__(build, {"store.type": "etcd", "etcd.node": f"node-{number}", "etcd.endpoints": etcd.endpoints,
@@ -45,7 +44,7 @@ class Node(servers.Rollcalld):
         machine.spread(self.pid)
 
     def owned(self):
-        """{name of a node: instances that it owns}, as this one sees it."""
+        """Returns {node name: number of instances owned}, as reported by this node."""
         rows = [dict(pair.split("=", 1) for pair in text.split(",")) for name, text in self.info().items()
                 if name.startswith("node") and name[4:].isdigit()]
         return {row["name"]: int(row["instances"]) for row in rows}
@@ -54,7 +53,7 @@ class Node(servers.Rollcalld):
 class Bench:
     def __init__(self, args, folder, progress):
         self.args, self.folder, self.progress = args, folder, progress
-        # of each node in each round: whole services
+        # Instances that each node registers per round, rounded to whole services.
         self.share = max(1, args.services // args.pairs // NODES) * names.PER_SERVICE
         self.nodes, self.generators, self.rates, self.ratios = [], [], {"etcd": [], "nodes": []}, []
         self.delays, self.starts = [], []
@@ -70,7 +69,7 @@ class Bench:
         self.etcd.clean()
 
     def first(self, number, node):
-        """The first instance that this node registers in that round."""
+        """Returns the index of the first instance that `node` registers in round `number`."""
         return (number * NODES + node) * self.share
 
     def tool(self, *words):
@@ -88,11 +87,11 @@ class Bench:
             self.node(number)
 
     def load_all(self, what, first, count, rate, seconds, *words, **kw):
-        """The same load at each node, each with its share of the instances, unless it has all of them."""
+        """Starts a load generator for each node. first(n) and count(n) select the instances for node n."""
         return [load(self.args.build, node.registry, what, first(n), count(n), rate / NODES, seconds, *words, **kw)
                 for n, node in enumerate(self.nodes)]
 
-    # ── from one node to another ──
+    # ── replication latency ──
 
     def visible(self):
         a, b = random.sample(range(NODES), 2)
@@ -101,10 +100,10 @@ class Bench:
         self.delays.append(self.tool("visible", count, PAUSE_US, self.etcd.members[a].endpoint,
                                      self.etcd.members[b].endpoint, self.nodes[a].registry, self.nodes[b].registry))
 
-    # ── how many a second ──
+    # ── throughput ──
 
     def rate(self, number):
-        """A share of all instances is registered, and etcd gets puts by batches for as long."""
+        """Measures registration throughput, then batched puts directly to etcd for the same duration."""
         share = self.share
         self.progress.step("cluster: registrations", share * NODES / 6000)
         before = time.monotonic()
@@ -118,7 +117,7 @@ class Bench:
     # ── renewals ──
 
     def renewals(self):
-        """At all nodes, for all instances: most belong to another one than is asked."""
+        """Renews all instances at all nodes, so that most renewals are proxied to the lease owner."""
         self.progress.step("cluster: renewals", 5 * self.args.seconds)
         before, begin = self.etcd.revision(), time.monotonic()
         seen = [finish(p) for p in self.load_all("renew", lambda n: 0, lambda n: self.registered(), RENEWALS_PER_S,
@@ -130,11 +129,11 @@ class Bench:
     def registered(self):
         return self.share * self.args.pairs * NODES
 
-    # ── a node dies ──
+    # ── failover ──
 
     def adoption(self):
-        """The last node is killed, the owner of a third of all. What it registered in the last round is renewed all the
-        time at the others, which are asked for it all the time."""
+        """Kills a node that owns a third of the instances and measures how long the others take to adopt them. Its most
+        recent instances are continuously renewed and queried at the surviving nodes."""
         dying, others = self.nodes[-1], self.nodes[:-1]
         self.progress.step("cluster: a node dies", 20)
         self.adopted = dying.owned()[f"node-{dying.number}"]
@@ -171,10 +170,10 @@ class Bench:
                                       f"{pairs[0][1].owned()}")
         self.adoption_s = time.monotonic() - begin
 
-    # ── a start ──
+    # ── startup ──
 
     def starting(self):
-        """From exec to the first answer for the last service."""
+        """Measures the CPU time from exec until a new node resolves the last registered service."""
         name = f"{names.service(self.registered() // names.PER_SERVICE - 1)}.{names.DOMAIN}"
         for n in range(STARTS if not self.args.quick else 1):
             self.progress.step("cluster: start of a node", 3)
@@ -235,7 +234,7 @@ def etcd_version():
 
 
 def run(args, folder, progress):
-    """The section's text."""
+    """Runs the benchmark and returns its report section."""
     with contextlib.closing(Bench(args, folder, progress)) as bench:
         bench.run()
     return text(bench)

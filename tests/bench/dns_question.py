@@ -1,4 +1,4 @@
-"""One question over UDP, without a library: for a server that may not be there yet."""
+"""A minimal UDP DNS client without library dependencies."""
 
 import os
 import socket
@@ -8,7 +8,7 @@ TIMEOUT_SECONDS = 10
 
 
 def ask(port, name):
-    """How many answers of type A `name` has."""
+    """Sends an A query for `name` and returns the number of answer records."""
     id = os.urandom(2)
     labels = b"".join(bytes([len(label)]) + label.encode() for label in name.split("."))
     question = id + struct.pack("!HHHHH", 0x0100, 1, 0, 0, 0) + labels + b"\0" + struct.pack("!HH", 1, 1)

@@ -1,5 +1,5 @@
-"""What others write to etcd, until DNS answers for it, beside a bare watch in the same seconds; what it costs to read
-all of it at a start, and to write our instances there."""
+"""Benchmarks etcd import and export: the latency from a put until DNS serves it (compared with a plain etcd watch), the
+cost of the initial import, and the time to export all instances."""
 
 import contextlib
 import os
@@ -17,10 +17,10 @@ from servers import finish, load
 TITLE = "Import and export"
 DEFAULTS = {"pairs": 5, "seconds": 2.0, "services": 5000}
 QUICK = {"pairs": 1, "seconds": 0.2, "services": 30}
-PAUSE_US = 2000   # between writes whose way is measured
-SAMPLES_PER_S = 60   # of each kind, about
+PAUSE_US = 2000   # pause between latency samples
+SAMPLES_PER_S = 60   # approximate, for each of etcd and DNS
 FOUND_MS = 5
-LOAD_S = 1        # of CPU, for a start that imports 50,000 instances
+LOAD_S = 1        # CPU time goal for importing 50,000 instances at startup
 IMPORT = "plain:/bench"
 KINDS = {"a server that is alone": {"store.type": "memory"},
          "a node of a cluster": {"store.type": "etcd", "etcd.node": "bench"}}
@@ -55,7 +55,7 @@ class Bench:
                                                    str(self.servers[kind].port)]))
 
     def load(self):
-        """A start is over when all is read."""
+        """Measures the CPU time of startup, which includes the complete initial import."""
         count = self.args.services * names.PER_SERVICE
         self.progress.step("exchange: import at a start", 5)
         machine.run_json([os.path.join(self.args.build, "tests/bench/beside_etcd"), "fill", str(count),
@@ -68,7 +68,7 @@ class Bench:
             server.stop()
 
     def export(self):
-        """All at once: the time begins with the first registration."""
+        """Registers instances in bulk and measures the time until all of them are exported."""
         count = self.args.services * names.PER_SERVICE
         self.progress.step("exchange: export", 5)
         server = self.start("export", **{"etcd.export": "plain:/svc"})
@@ -114,7 +114,7 @@ def text(bench):
 
 
 def run(args, _, progress):
-    """The section's text."""
+    """Runs the benchmark and returns its report section."""
     with contextlib.closing(Bench(args, progress)) as bench:
         bench.run()
     return text(bench)

@@ -1,8 +1,7 @@
-"""What a question outside the domains costs: CPU time of the server for an answer, for names that nobody has asked for
-before and for known ones, beside dnsmasq and unbound; and what a flood of them does to names of ours when all upstreams
-are dead.
+"""Measures CPU time per forwarded query, for cache misses and hits, compared with dnsmasq and Unbound. Also measures
+how a flood of queries for unreachable upstreams affects the latency of authoritative responses.
 
-The upstream is in the generator's loop. Slices, rounds and ratios are as in answers.py."""
+The load generator also acts as the upstream. See answers.py for the method."""
 
 import contextlib
 import os
@@ -17,14 +16,14 @@ import servers
 from answers_report import faults, ratios
 
 TITLE = "Forwarding"
-# of ten instances: so many names of ours, and as many others
+# Each service contributes ten local names and ten out-of-zone names.
 DEFAULTS = {"pairs": 31, "seconds": 0.25, "services": 100}
 QUICK = {"pairs": 1, "seconds": 0.2, "services": 5}
-OUTSIDE = "outer.example"  # as long as names.DOMAIN
+OUTSIDE = "outer.example"  # the same length as names.DOMAIN
 KINDS = {"new": "asked for the first time", "known": "from the cache", "ours": "a name of ours"}
 DEAD = {"closed": "nobody listens at the upstream's port", "silent": "the upstream is silent"}
 OURS_PER_S, OTHERS_PER_S = 20000, 20000
-TIMEOUT_MS = 400  # of a question whose upstreams are dead
+TIMEOUT_MS = 400  # the value of [forward] timeout
 
 
 class Silent:
@@ -41,7 +40,7 @@ class Silent:
 
 class Bench(answers.Bench):
     def prepare(self):
-        """A list of names of ours, and one of as many others; each has one address."""
+        """Writes equally long lists of local and out-of-zone names, and starts the servers."""
         ours, others = (os.path.join(self.folder, name) for name in ("ours", "others"))
         with open(ours, "w", encoding="ascii") as f, open(others, "w", encoding="ascii") as g:
             for i in range(self.args.services * names.PER_SERVICE):
@@ -71,7 +70,7 @@ class Bench(answers.Bench):
         return server
 
     def slice(self, key, name, server, generator, *order):
-        """One more in the results of (key, name)."""
+        """Takes one measurement and appends it to the results for (key, name)."""
         self.progress.step(f"{self.where}: {key}, {name}", self.args.seconds)
         self.results.setdefault((key, name),
                                 []).append(self.measure(server, lambda: self.generators[generator].do(*order)))
@@ -80,7 +79,7 @@ class Bench(answers.Bench):
         args = self.args
         for name, server in self.servers.items():
             self.generators["new"].warm(server)
-            if name != "dnsmasq":  # it does not keep so many
+            if name != "dnsmasq":  # Its default cache is too small for all the names.
                 self.slice("known", name, server, "known", "saturate", server.port, args.seconds, args.window, 1)
             self.slice("new", name, server, "new", "fresh", server.port, args.seconds, args.window)
         server = self.servers["rollcalld"]
@@ -143,7 +142,7 @@ def text(bench):
 
 
 def run(args, folder, progress):
-    """The section's text."""
+    """Runs the benchmark and returns its report section."""
     with contextlib.closing(Bench(args, folder, progress)) as bench:
         bench.run()
     return text(bench)

@@ -1,4 +1,4 @@
-"""The machine under the benches: CPU time of processes and threads, cores, versions, and who shows how far a run is."""
+"""Benchmark support: CPU accounting, core pinning, child processes, version detection and progress output."""
 
 import json
 import os
@@ -16,11 +16,11 @@ SERVER_CORE, LOAD_CORE = 0, 1
 
 
 class Failure(Exception):
-    """A bench cannot go on; the text says why."""
+    """An error that aborts a benchmark."""
 
 
 def choose_cores():
-    """The two cores of a run, of those that this process may use."""
+    """Selects one core for the server and one for the load from this process's affinity mask."""
     global SERVER_CORE, LOAD_CORE
     cores = sorted(os.sched_getaffinity(0))
     if len(cores) < 2:
@@ -29,7 +29,7 @@ def choose_cores():
 
 
 def cpu_by_thread(pid):
-    """{tid: seconds on a core}, to the nanosecond."""
+    """Returns {thread ID: CPU seconds}, with nanosecond resolution."""
     times = {}
     for task in os.listdir(f"/proc/{pid}/task"):
         try:
@@ -45,7 +45,7 @@ def cpu_seconds(pid):
 
 
 def busiest_thread(pid):
-    """Beside the first."""
+    """Returns the ID of the thread with the most CPU time, excluding the main thread."""
     return max(((t, tid) for tid, t in cpu_by_thread(pid).items() if tid != pid))[1]
 
 
@@ -60,7 +60,7 @@ def thread_seconds(pid, name):
 
 
 def spread(pid):
-    """The threads of a process may use both cores of the run from now on."""
+    """Allows all threads of the process to run on both benchmark cores."""
     for tid in os.listdir(f"/proc/{pid}/task"):
         os.sched_setaffinity(int(tid), {SERVER_CORE, LOAD_CORE})
 
@@ -73,8 +73,8 @@ def process_seconds(pid):
 
 
 def worker_seconds(before, after, pid):
-    """CPU time, between two cpu_by_thread(), of the busiest thread beside the first, which is rollcalld's control
-    thread. The server has one worker here."""
+    """Returns the CPU time of the only DNS worker between two cpu_by_thread() samples. The worker is taken to be the
+    busiest thread other than the main thread."""
     return max((t - before.get(tid, 0.0) for tid, t in after.items() if tid != pid), default=0.0)
 
 
@@ -89,7 +89,7 @@ def cpu_model():
 
 
 def commit(source):
-    """The commit of the source tree, "-dirty" if it has changes beside the results; None outside of git."""
+    """Returns the commit ID, with "-dirty" if files other than RESULTS.md are modified, or None outside git."""
     try:
         done = subprocess.run(["git", "-C", source, "rev-parse", "--short=10", "HEAD"], capture_output=True, text=True,
                               check=True)
@@ -101,14 +101,14 @@ def commit(source):
 
 
 def describe(source):
-    """One paragraph: commit, date, machine."""
+    """Returns the commit, date and hardware for the heading of a report."""
     parts = [f"commit {commit(source) or 'unknown'}", time.strftime("%Y-%m-%d %H:%M UTC", time.gmtime()), cpu_model(),
              f"{len(os.sched_getaffinity(0))} cores", f"Linux {platform.release()}"]
     return ", ".join(parts)
 
 
 def version(command, *args):
-    """The first line that a program says of itself, shortened; None if it is not installed."""
+    """Returns "COMMAND VERSION", or None if the program is not installed."""
     if tools.find(command) is None:
         return None
     words = tools.Tool(command).run(*args).stdout.split("\n", 1)[0].replace(",", " ").split()
@@ -117,7 +117,7 @@ def version(command, *args):
 
 
 class Neighbours:
-    """How much of the machine went to others since this was made: a run with busy neighbours says little."""
+    """Measures the CPU usage of unrelated processes during a run. High usage makes the results unreliable."""
 
     def __init__(self):
         self.begin = self._others(), time.monotonic()
@@ -139,7 +139,8 @@ children = []
 
 
 def start(command, core=None, **kw):
-    """A child on one core that ends with this process, whatever happens to it."""
+    """Starts a child, optionally pinned to `core`. If setpriv is available, the child is killed when this process
+    exits."""
     prefix = ["setpriv", "--pdeathsig", "KILL"] if shutil.which("setpriv") else []
     if core is not None:
         prefix += ["taskset", "-c", str(core)]
@@ -148,7 +149,7 @@ def start(command, core=None, **kw):
 
 
 def stop(process, timeout=30):
-    """SIGTERM, then SIGKILL. Harmless if it has ended."""
+    """Sends SIGTERM, then SIGKILL after `timeout` seconds. Does nothing if the process has exited."""
     if process.poll() is None:
         process.terminate()
     try:
@@ -159,7 +160,7 @@ def stop(process, timeout=30):
 
 
 def run_json(command, core=None, timeout=180, **kw):
-    """The JSON that a tool prints; one that fails says why on standard error."""
+    """Runs a program and returns its output parsed as JSON. Raises Failure if the output is invalid."""
     process = start(command, core, stdout=subprocess.PIPE, text=True, **kw)
     try:
         out, _ = process.communicate(timeout=timeout)
@@ -172,7 +173,7 @@ def run_json(command, core=None, timeout=180, **kw):
 
 
 class Progress:
-    """What is going on, on standard error, with the seconds that are left: steps are expected to take what they say."""
+    """Prints the current step and the estimated remaining time to standard error."""
 
     def __init__(self, out=sys.stderr):
         self.out, self.left = out, 0.0
@@ -182,7 +183,7 @@ class Progress:
         self.left += seconds
 
     def step(self, text, seconds=0.0):
-        """`seconds`: what this step takes of the plan."""
+        """Announces a step that is expected to take `seconds`."""
         line = f"{text} ... about {max(self.left, 0):.0f} s left"
         if self.in_place:
             print(f"\r{line[:118]:<118}", end="", file=self.out, flush=True)
@@ -191,5 +192,5 @@ class Progress:
         self.left -= seconds
 
     def say(self, text):
-        """A line that stays."""
+        """Prints a line that later progress output does not overwrite."""
         print(f"\r{'':<118}\r{text}" if self.in_place else text, file=self.out, flush=True)

@@ -1,5 +1,5 @@
-"""The services of the benches: svc-000000 and so on, ten instances each, with names of one length (tests/bench/load.c
-makes the same), as lists of questions and as a zone file for servers that are not a registry."""
+"""Generates query lists and zone files for the benchmark services (svc-000000 and so on, with ten instances each). The
+names have a fixed length and must match those in tests/bench/load.c."""
 
 DOMAIN = "service.local"
 PER_SERVICE = 10
@@ -27,21 +27,21 @@ def instance_name(i):
 
 
 def write_services(path, services, types):
-    """A list for the generator: each service once for each of the types."""
+    """Writes a query list with one entry per service and record type."""
     with open(path, "w", encoding="ascii") as f:
         for kind in types:
             f.writelines(f"{service(n)}.{DOMAIN} {kind} {PER_SERVICE}\n" for n in range(services))
 
 
 def write_everything(path, services):
-    """The addresses of each service and of each instance."""
+    """Writes a query list with an A query for every service and instance."""
     with open(path, "w", encoding="ascii") as f:
         f.writelines(f"{service(n)}.{DOMAIN} A {PER_SERVICE}\n" for n in range(services))
         f.writelines(f"{instance_name(i)} A 1\n" for i in range(services * PER_SERVICE))
 
 
 def write_zone(path, services):
-    """The same records as a zone file, relative to DOMAIN."""
+    """Writes the records of all services as a zone file, relative to DOMAIN."""
     with open(path, "w", encoding="ascii") as f:
         f.write("$TTL 5\n@ SOA ns hostmaster 1 7200 1800 259200 5\n@ NS ns\nns A 127.0.0.1\n")
         for n in range(services):

@@ -1,8 +1,7 @@
-"""What a renewal costs: RENEW of rollcalld beside SET of redis-server, asked by one client, redis-benchmark: 50
-connections, pipelined and not, keys at random. Rounds take turns as in answers.py.
+"""Compares RENEW on rollcalld with SET on redis-server, using redis-benchmark with 50 connections and random keys, with
+and without pipelining. Measurements are interleaved as in answers.py.
 
-Without a pipeline the client is the limit, so what it has to do is the same for both: a request of 43 bytes with one
-random number in it."""
+Without pipelining the client is the bottleneck, so both requests have 43 bytes and contain one random number."""
 
 import contextlib
 import shutil
@@ -16,12 +15,12 @@ import report
 import servers
 
 TITLE = "Renewals"
-DEFAULTS = {"pairs": 15, "seconds": 1.0, "services": 9000}  # of ten, all in one
+DEFAULTS = {"pairs": 15, "seconds": 1.0, "services": 9000}  # gives 90,000 instances, all in one service
 QUICK = {"pairs": 1, "seconds": 0.2, "services": 10}
 REGISTER_BATCH = 300
 CONNECTIONS = 50
 PIPELINES = (64, 1)
-FIRST_TRY = 20000  # requests by which a rate is guessed
+FIRST_TRY = 20000  # requests in the calibration run that estimates the rate
 
 
 def client_missing():
@@ -29,7 +28,7 @@ def client_missing():
 
 
 def register(server, count, timeout=60):
-    """`count` instances of one service, named as redis-benchmark's __rand_int__."""
+    """Registers `count` instances of one service, with IDs in the format of redis-benchmark's __rand_int__."""
     with socket.create_connection(("127.0.0.1", server.registry), timeout) as s, s.makefile("rb") as replies:
         for first in range(0, count, REGISTER_BATCH):
             batch = range(first, min(count, first + REGISTER_BATCH))
@@ -64,7 +63,7 @@ class Bench:
         self.servers["redis"].wait()
 
     def command(self, name):
-        """Both answer in a few bytes and find one of as many keys."""
+        """Returns the command for a server. Both commands have short replies and the same number of keys."""
         if name == "redis":
             return ["SET", "key:__rand_int__", "30"]
         return ["RENEW", "web", "__rand_int__"]
@@ -83,7 +82,7 @@ class Bench:
         return dict(zip(fields(lines[0]), fields(lines[-1])))
 
     def slice(self, name, pipeline, requests):
-        """The server's CPU time also has that of the connections' beginning and end; they are few."""
+        """Takes one measurement. The CPU time includes the small cost of opening and closing connections."""
         server = self.servers[name]
         before = machine.cpu_seconds(server.pid)
         line = self.benchmark(name, pipeline, requests)
@@ -92,8 +91,8 @@ class Bench:
         return {"rate": float(line["rps"]), "us": cpu * 1e6 / requests, "p99": float(line["p99_latency_ms"])}
 
     def expect_renewals(self, name, requests):
-        """redis-benchmark counts errors as replies; the server knows better. Its last pipelines are always full
-        ones."""
+        """Checks the server's renewal counter, because redis-benchmark counts errors as replies. The counter may exceed
+        `requests`, because redis-benchmark always fills its last pipelines."""
         if name == "rollcalld":
             seen = int(self.servers[name].info()["renews_total"])
             if not requests <= seen - self.renewed < requests + CONNECTIONS * max(PIPELINES):
@@ -148,7 +147,7 @@ def text(bench):
 
 
 def run(args, folder, progress):
-    """The section's text."""
+    """Runs the benchmark and returns its report section."""
     if (reason := client_missing()) is not None:
         progress.say(f"renewals: {reason}, skipped")
         return f"{reason}; skipped."

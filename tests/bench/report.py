@@ -1,4 +1,4 @@
-"""Tables, bars, and the file of results: one section for each bench, replaced by name when that bench runs again."""
+"""Formats result tables and updates RESULTS.md, which has one section per benchmark."""
 
 import os
 import re
@@ -21,7 +21,7 @@ def quartiles(values):
 
 
 def spread(values, form="{:.2f}"):
-    """The median with its quartiles, as a cell."""
+    """Formats the median and quartiles as a table cell."""
     low, middle, high = quartiles(values)
     return f"{form.format(middle)} ({form.format(low)} to {form.format(high)})"
 
@@ -32,7 +32,7 @@ def table(head, rows):
 
 
 class Goals:
-    """What the project promises of its speed, and what was seen."""
+    """A table that compares measured values with the project's goals."""
 
     def __init__(self):
         self.rows = []

@@ -1,8 +1,8 @@
-"""A million leases: what they weigh, how fast they come, and what all that happens to them does to those who ask DNS.
+"""Measures memory use, registration throughput and DNS latency with a million leases.
 
-The server's control thread and the load have one core, its worker and the generator the other, so that what is seen
-is what the threads do to each other and not who waits for a core. The generator asks on schedule, for services that
-stay as they are throughout, and gives way to the worker."""
+The control thread and the write load share one core. The DNS worker and a low-priority query generator share the other,
+so latency reflects contention between the threads rather than CPU scheduling. The generator queries unchanging services
+at a fixed rate."""
 
 import contextlib
 import os
@@ -18,11 +18,11 @@ from servers import finish, load
 TITLE = "Scale"
 DEFAULTS = {"services": 100000, "seconds": 15.0}
 QUICK = {"services": 200, "seconds": 0.5}
-STABLE = 1000          # services that are asked for
-ADDRESSES = 8          # of an answer: dns.answer = subset
+STABLE = 1000          # unchanging services that the generator queries
+ADDRESSES = 8          # addresses per response with dns.answer = subset
 QUERIES_PER_S = 5000
-LEASE = "90s"           # longer than from a registration or renewal here to the next
-RENEW_SHARE = 0.03     # of the instances, renewed per second: 30,000 of a million
+LEASE = "90s"           # long enough that no lease expires between phases
+RENEW_SHARE = 0.03     # fraction of the instances renewed per second
 FLAPS_PER_S = 100
 TIMEOUT_SECONDS = 120
 BYTES_PER_INSTANCE = 500
@@ -36,7 +36,7 @@ class Bench:
         self.slice_s, self.grace_s = (0.1, 0.2) if args.quick else (1, 5)
         self.server, self.generators, self.rows, self.facts = None, {}, [], []
 
-    # ── what is asked meanwhile ──
+    # ── DNS measurements ──
 
     def start(self):
         begin = time.monotonic()
@@ -67,7 +67,7 @@ class Bench:
         return self.generators[key].do("pace", self.server.port, self.slice_s, QUERIES_PER_S, 1)
 
     def during(self, what, is_done, key="staying", at_least=3):
-        """Slices of questions, one after the other, until it is over; a row of the table."""
+        """Measures DNS latency until is_done() returns true, and adds a row to the report."""
         slices, before, begin = [], machine.cpu_by_thread(self.server.pid), time.monotonic()
         while len(slices) < at_least or not is_done():
             self.progress.step(f"scale: {what}", 1)
@@ -81,13 +81,13 @@ class Bench:
         return slices
 
     def quiet(self):
-        """Two slices more of the first row: what everything else is compared with comes from the whole run."""
+        """Adds two idle measurements, so that the baseline is sampled throughout the run."""
         for _ in range(2):
             self.progress.step("scale: nothing else", 1)
             self.rows[0]["slices"].append(self.ask("staying"))
 
     def during_load(self, what, process, **kw):
-        """The same until a load ends; returns its counts."""
+        """Measures DNS latency until the load process exits, and returns its counters."""
         try:
             self.during(what, lambda: process.poll() is not None, **kw)
             return finish(process)
@@ -97,7 +97,7 @@ class Bench:
     def instances(self):
         return int(self.server.info()["instances"])
 
-    # ── what happens ──
+    # ── phases ──
 
     def fill(self, what, *words):
         counts = self.during_load(what, self.load("register", 0, self.count, 0, 0, "TTL", LEASE, *words), at_least=1)
@@ -111,7 +111,7 @@ class Bench:
                            f"waited {counts['longest_ms']:.0f} ms"))
 
     def first_queries(self):
-        """Names that nobody has asked for yet."""
+        """Measures queries for names whose responses are not yet cached."""
         self.generator("first", range(self.args.services), warm=False)
         process = self.load("renew", self.count // 2, self.count // 2, self.count * RENEW_SHARE, self.args.seconds)
         self.during_load("names asked for the first time, and renewals", process, key="first")
@@ -120,7 +120,7 @@ class Bench:
         first = self.count + STABLE * names.PER_SERVICE
         counts = finish(self.load("big", first, self.big, 0, 0, "TTL", "24h", "CHECK", '"ttl 1h"'))
         self.facts.append((f"one service of {self.big:,} registers", f"{counts['seconds']:.1f} s"))
-        finish(self.load("pass", first, self.big, 0, 0))  # instances start as nobody's until they report
+        finish(self.load("pass", first, self.big, 0, 0))  # Instances are not served until their check passes.
         stay = range(self.args.services, self.args.services + STABLE)
         self.generator("big", stay, [f"big.{names.DOMAIN} A {ADDRESSES}"] * (STABLE // 9))
         process = self.load("flap", first, self.big, FLAPS_PER_S, self.args.seconds)
@@ -130,7 +130,7 @@ class Bench:
                            f"{counts['longest_ms']:.0f} ms"))
 
     def expiry(self):
-        """All leases get the same end: they belong to a session, and its connection closes."""
+        """Expires all leases at once by binding them to one session and closing its connection."""
         stay = STABLE * names.PER_SERVICE + self.big
         self.fill(f"{self.count:,} register again, as one session", "SESSION")
         begin = time.monotonic()
@@ -191,7 +191,7 @@ def text(bench):
 
 
 def run(args, folder, progress):
-    """The section's text."""
+    """Runs the benchmark and returns its report section."""
     with contextlib.closing(Bench(args, folder, progress)) as bench:
         bench.run()
     return text(bench)

@@ -1,4 +1,4 @@
-"""The servers that are compared, each on the server's core: start, wait until it answers, stop."""
+"""Starts and stops the benchmarked servers and the load generators, each pinned to its core."""
 
 import json
 import os
@@ -17,7 +17,7 @@ ENVIRONMENT = {"GLIBC_TUNABLES": "glibc.malloc.hugetlb=1"}  # as contrib/systemd
 
 
 def free_port():
-    """For servers that cannot say which port they took."""
+    """Returns an unused port, for servers that cannot report an ephemeral one."""
     with socket.socket(type=socket.SOCK_STREAM) as tcp, socket.socket(type=socket.SOCK_DGRAM) as udp:
         tcp.bind(("127.0.0.1", 0))
         udp.bind(tcp.getsockname())
@@ -33,7 +33,7 @@ def wait_for(what, condition, seconds=READY_SECONDS):
 
 
 class Server:
-    """Attributes: name, pid, port (of DNS or of its protocol), note (what sets its answers apart, or None)."""
+    """Base class of the benchmarked servers. `note` is an optional remark for the report on how responses differ."""
     name = note = process = port = None
 
     @property
@@ -85,7 +85,7 @@ class Rollcalld(Server):
 
 
 class Echo(Server):
-    """`sizes`: {bytes of the question: bytes of the answer}."""
+    """A UDP echo server, used as the baseline. `sizes` maps query sizes to response sizes, in bytes."""
     name = "echo"
 
     def __init__(self, build, sizes, seconds):
@@ -143,8 +143,8 @@ class Knot(Server):
 
 
 class Dnsmasq(Server):
-    """Forwards to the port `upstream`. Its cache has the size that it has by default, 150 names: it looks through all
-    of a full one for each new name."""
+    """Forwards to the port `upstream`. Keeps the default cache size of 150 names, because dnsmasq scans a full cache on
+    every insertion."""
     name = "dnsmasq"
 
     @staticmethod
@@ -164,7 +164,7 @@ class Dnsmasq(Server):
 
 
 class Unbound(Server):
-    """Forwards to the port `upstream`, and validates nothing."""
+    """Forwards to the port `upstream`, without DNSSEC validation."""
     name = "unbound"
 
     @staticmethod
@@ -211,9 +211,10 @@ class Redis(Server):
 
 
 class Generator:
-    """tests/bench/generator on the load's core; `names_paths` are its lists of names. `gives_way`: it shares the core
-    with a server that needs little of it, and runs only while nobody else wants to. It spins all the same: a core that
-    sleeps between two questions takes long to wake up, on a virtual machine up to milliseconds."""
+    """Runs tests/bench/generator on the load core with the query lists `names_paths`.
+
+    `low_priority` selects SCHED_IDLE, for sharing the core with a server. The generator still busy-waits, because an
+    idle core can take milliseconds to wake up on a virtual machine."""
 
     def __init__(self, build, *names_paths, low_priority=False):
         self.process = machine.start([os.path.join(build, "tests/bench/generator"), *names_paths], machine.LOAD_CORE,
@@ -233,7 +234,7 @@ class Generator:
         return json.loads(line)
 
     def warm(self, server, timeout=READY_SECONDS):
-        """Asks each name until it is answered: a server may still be loading, or build names on demand."""
+        """Queries every name until it resolves, because a server may still be loading or may build responses lazily."""
         end = time.monotonic() + timeout
         while True:
             result = self.do("warm", server.port)
@@ -259,7 +260,7 @@ def load(build, port, what, first, count, rate, seconds, *words, core=None, conn
 
 
 def finish(process, may_fail=False):
-    """The counts of a load. An error of the server is a failure of the bench, unless it may be."""
+    """Waits for a load process and returns its counters. Error replies raise Failure unless `may_fail` is set."""
     try:
         out, _ = process.communicate()
     finally:

@@ -1,11 +1,10 @@
-"""The SQLite store: durable registrations beside what SQLite alone takes on the same disk, what they cost those who ask
-DNS meanwhile, and how a million instances start and lie in the file.
+"""Benchmarks the SQLite store: durable registrations compared with plain SQLite, their effect on DNS queries, and the
+startup time and file size with a million instances.
 
-In each round a new server takes registrations from 64 connections, each with one request on its way, and then renews
-them in the same way, which touches no disk: more than that two cores cannot do with one request each, whatever the
-store. Then the same with windows of 2 and 64; then SQLite alone writes the same rows, in groups of 64. The ratio of a
-round counts, and of all rounds the median. There the server's threads may use both cores, as they may wherever it runs;
-the load has one of them. For all else the server has one core and the load the other."""
+In each round, a new server receives registrations on 64 connections with one request in flight on each. Renewals sent
+in the same way need no disk access and give an upper bound for any store. The registrations are repeated at pipeline
+depths 2 and 64, and plain SQLite writes the same rows in transactions of 64. The report shows the median of the
+per-round ratios. The server may use both cores for these measurements, and one core for all others."""
 
 import contextlib
 import os
@@ -27,9 +26,9 @@ DEFAULTS = {"pairs": 7, "seconds": 0.5, "services": 2000, "large": 100000}
 QUICK = {"pairs": 1, "seconds": 0.5, "services": 20, "large": 30}
 CONNECTIONS = 64
 GROUP = 64
-SLICES = 3         # of questions, in each round: quiet, beside, ...
-MARGIN_S = 0.2      # that registrations go on before and after what is measured beside them
-STARTS = 3         # after a clean end, and as many after kill -9
+SLICES = 3         # pairs of DNS measurements per round, without and with write load
+MARGIN_S = 0.2      # The write load starts this long before a measurement and ends this long after it.
+STARTS = 3         # starts measured after a clean shutdown, and again after kill -9
 START_CPU_S = 3
 FILE_BYTES = 400
 
@@ -39,7 +38,7 @@ class Bench:
         self.args, self.folder, self.progress = args, folder, progress
         self.count = args.services * names.PER_SERVICE
         self.rates = {"plain": [], "renewals": [], "two": [], "pipelined": [], "sqlite": []}
-        self.costs = []  # of each round, CPU seconds of a registration: (control thread, store thread, clients)
+        self.costs = []  # per round, CPU seconds per registration: (control thread, store thread, clients)
         self.worker_us = {"quiet": [], "beside": []}
         self.write_rates = []
         self.starts = {"clean": [], "killed": []}
@@ -60,7 +59,7 @@ class Bench:
     def server(self, path, **more):
         return self.keep(servers.Rollcalld(self.args.build, {"store.type": "sqlite", "store.path": path, **more}))
 
-    # ── how many a second ──
+    # ── throughput ──
 
     def rate(self, key, server, what, window, *words):
         seen = finish(load(self.args.build, server.registry, what, 0, self.count, 0, 0, *words, connections=CONNECTIONS,
@@ -99,7 +98,7 @@ class Bench:
         self.progress.step(f"{where}: {CONNECTIONS} connections, {GROUP} requests each", 1)
         self.rate_of_server("pipelined", GROUP)
 
-    # ── what it costs a question ──
+    # ── effect on DNS queries ──
 
     def start_queries(self):
         self.asked = self.server(self.path("asked.db"))
@@ -132,7 +131,7 @@ class Bench:
                 machine.stop(writes, 0)
             self.write_rates.append(seen["requests"] / seen["seconds"])
 
-    # ── a million ──
+    # ── a million instances ──
 
     def fill(self):
         self.large_count = self.args.large * names.PER_SERVICE
@@ -147,7 +146,7 @@ class Bench:
         return path
 
     def start(self, path, key):
-        """From exec to the first answer, of the last service registered."""
+        """Measures the time from exec until the server resolves the last registered service."""
         begin = time.monotonic()
         server = self.server(path)
         name = f"{names.service(self.args.large - 1)}.{names.DOMAIN}"
@@ -180,8 +179,7 @@ class Bench:
 
 
 def cpu_of_all(pid):
-    """CPU seconds: the control thread, the store's, and the children of this process that have ended, such as a
-    load."""
+    """Returns the CPU seconds of the control thread, the store thread and the finished load generators."""
     ended = os.times()
     return (machine.cpu_by_thread(pid)[pid], machine.thread_seconds(pid, "store"),
             ended.children_user + ended.children_system)
@@ -243,7 +241,7 @@ def text(bench):
 
 
 def run(args, folder, progress):
-    """The section's text."""
+    """Runs the benchmark and returns its report section."""
     with contextlib.closing(Bench(args, folder, progress)) as bench:
         bench.run()
     return text(bench)

@@ -1,8 +1,8 @@
-"""The HTTP interface: registrations and reads beside what Consul 1.10 does on a machine with two cores, thousands of
-blocking queries and event streams on one service, and DNS queries beside them.
+"""Benchmarks the HTTP API: registrations and reads compared with Consul 1.10, thousands of blocking queries and event
+streams (watchers) on one service, and their effect on DNS queries.
 
-The server has one core, the load the other. What counts is requests for each second that the server is on its core:
-that is what it does in a second when nobody else wants the core, and it holds on a machine that others use, too."""
+The server and the load each have one core. Throughput is reported per second of server CPU time, which is insensitive
+to other load on the machine."""
 
 import json
 import os
@@ -19,12 +19,12 @@ import servers
 TITLE = "HTTP"
 DEFAULTS = {"pairs": 7, "seconds": 1.0, "services": 10000, "large": 0}
 QUICK = {"pairs": 1, "seconds": 0.1, "services": 50, "large": 0}
-CONSUL = {"registrations": 191, "reads": 5800}  # a second, 1.10.12, measured with one core for the client
+CONSUL = {"registrations": 191, "reads": 5800}  # requests per second of Consul 1.10.12, with one core for the client
 CONNECTIONS = 16
 INSTANCES = 10
 IDLE_S = 1.0
-RESERVED_FILES = 100  # what the server opens for others
-SLICES = 8  # pairs of slices of DNS queries for each round
+RESERVED_FILES = 100  # file descriptors that the server needs for other purposes
+SLICES = 8  # pairs of DNS measurements per round
 
 
 class Bench:
@@ -68,7 +68,7 @@ class Bench:
             urllib.request.urlopen(request, timeout=30).close()
 
     def watch(self):
-        """Half of the connections wait for user_service, the others follow its changes."""
+        """Opens equal numbers of blocking queries and event streams, and measures their memory and idle CPU use."""
         n, server = self.args.services, self.server
         with urllib.request.urlopen(url(server, "/v1/health/service/user_service"), timeout=30) as reply:
             index = reply.headers["X-Consul-Index"]
@@ -85,7 +85,7 @@ class Bench:
         self.idle = (machine.cpu_seconds(server.pid) - before) / IDLE_S
 
     def ask(self, folder):
-        """What the worker pays for a DNS query beside them, and in a server that has none."""
+        """Compares the worker's CPU time per DNS query on servers with and without watchers."""
         path = os.path.join(folder, "names")
         with open(path, "w", encoding="ascii") as f:
             f.write(f"user-service.service.local A {INSTANCES}\n")
@@ -109,7 +109,7 @@ class Bench:
         return machine.worker_seconds(before, machine.cpu_by_thread(server.pid), server.pid) * 1e6 / seen["all_answers"]
 
     def change(self):
-        """All of them hear of it."""
+        """Measures the CPU time needed to deliver one change to all watchers."""
         before = machine.cpu_seconds(self.server.pid)
         self.server.call("REGISTER user_service 10.0.1.1 80")
         for load in self.watchers:
@@ -124,7 +124,7 @@ class Bench:
                 {"Name": "load@", "ID": f"load-{n}-@", "Address": "10.0.0.1", "Port": 80, "Check": {"TTL": "1h"}}))
         self.progress.say(f"HTTP: {self.args.services} blocking queries and as many event streams")
         self.stop()
-        self.alone, self.server = self.start(), self.start()  # which differ in nothing else
+        self.alone, self.server = self.start(), self.start()  # identical, except that only one gets watchers
         self.watch()
         self.progress.say("HTTP: DNS queries beside them")
         self.ask(folder)
@@ -136,7 +136,7 @@ def url(server, path):
 
 
 def max_watchers(wanted):
-    """How many blocking queries, and as many streams, one process may have open."""
+    """Limits the number of pairs of a blocking query and an event stream to what RLIMIT_NOFILE allows."""
     most = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
     return wanted if most == resource.RLIM_INFINITY else min(wanted, (most - RESERVED_FILES) // 2)
 

@@ -1,9 +1,9 @@
-"""Hours of change on one server that is not restarted: does it grow, is it right, does it stay quick?
+"""Runs one server for hours under constant change, and checks for leaks, incorrect responses and latency.
 
-Beside the writes of the kills (whose ledger is compared with LIST after each chapter) there are permanent services
-whose answers must never change, leases of a second that are renewed once or not at all, instances that flap by REPORT,
-each followed by a question that must see it, and http checks of a target that changes its mind. A SIGHUP ends each
-chapter, a kill -9 the run."""
+The load combines the writes of store_load.py, permanent services whose records must never change, one-second leases
+that are renewed at most once, instances toggled by REPORT and then queried, and HTTP checks of a target that alternates
+between healthy and failing. Each phase ends by comparing LIST with the ledger and sending SIGHUP. The run ends with
+kill -9 and a final comparison."""
 
 import itertools
 import os
@@ -27,21 +27,21 @@ SAMPLE_S = 5
 STABLE, PER_STABLE = 100, 5
 FLAPPING = 10
 CHECKED = 50
-CHECK_DEADLINE_S = 20  # from the target's change to the states of all: interval, fall, and a busy machine
-TOGGLE_S = 30            # of the target
-SHORT_MAX = 2000       # of the short leases, more cannot be there at a time
-GROWTH = 1.1           # last quarter to first, of memory
-GROWTH_KB = 8192       # and this more
+CHECK_DEADLINE_S = 20  # time allowed for all HTTP checks to pass for the first time
+TOGGLE_S = 30            # interval at which the HTTP target changes its status
+SHORT_MAX = 2000       # More short leases than this indicate that expiry is not keeping up.
+GROWTH = 1.1           # permitted ratio of memory use in the last quarter of the run to the first
+GROWTH_KB = 8192       # additional permitted memory growth
 FILES_MORE = 8
-WAL_BYTES = 80 << 20   # the log's limit, and a transaction
+WAL_BYTES = 80 << 20   # the size limit of the write-ahead log plus one transaction
 SLOW_MS = 1000
 
 
 class Measurements:
-    """What is measured all the time."""
+    """Resource samples, latencies and errors collected during the run."""
 
     def __init__(self):
-        self.samples = []  # (seconds, kB, descriptors, bytes of the file, bytes of the log)
+        self.samples = []  # (seconds, resident kB, descriptors, database bytes, WAL bytes)
         self.dns_ms, self.write_ms, self.wrong = [], [], []
 
     def sample(self, at, server):
@@ -51,7 +51,7 @@ class Measurements:
                              else 0))
 
     def quarters(self, column):
-        """Its median in the first quarter of the run and in the last."""
+        """Returns the medians of a sample column in the first and last quarters of the run."""
         n = max(1, len(self.samples) // 4)
         values = [s[column] for s in self.samples]
         return statistics.median(values[:n]), statistics.median(values[-n:])
@@ -63,10 +63,10 @@ class Churn:
         self.kills = Kills(self.rng, WRITES_PER_S)
         self.server, self.watch, self.target = self.kills.server, Measurements(), HttpTarget()
         self.n_short = itertools.count()
-        self.flapping = dict.fromkeys(range(FLAPPING), True)  # served?
+        self.flapping = dict.fromkeys(range(FLAPPING), True)  # whether each instance should be in DNS
         self.renewals = []
 
-    # ── what is there ──
+    # ── setup and helpers ──
 
     def prepare(self):
         self.kills.start()
@@ -105,7 +105,7 @@ class Churn:
         first = service * PER_STABLE
         self.ask(f"stable-{service}", sorted(f"10.9.{n // 250}.{n % 250}" for n in range(first, first + PER_STABLE)))
 
-    # ── what happens ──
+    # ── workload ──
 
     def tick(self):
         n = next(self.n_short)
@@ -135,7 +135,7 @@ class Churn:
         return {item["state"] for item in listed(self.client, "checked")}
 
     def toggle_target(self, now):
-        """The target has answered in one way for long enough: everybody must have seen it."""
+        """Verifies that all HTTP checks reflect the target's current status, then toggles that status."""
         if self.next_toggle > self.begin:
             expected = {"passing" if self.target.status == 200 else "critical"}
             if (seen := self.checked_states()) != expected:
@@ -167,7 +167,7 @@ class Churn:
             while (left := end - time.monotonic()) > 0:
                 self.log.step(f"churn: {len(self.watch.wrong)} wrong", left)
                 self.phase(min(left, PHASE_S), load)
-                self.kills.ledger.revisions.clear()  # they grow; that they do is seen within a chapter
+                self.kills.ledger.revisions.clear()  # Bounds memory use; uniqueness is checked per phase.
         finally:
             load.close()
         self.writes = load.answered
@@ -185,7 +185,7 @@ class Churn:
 
 
 def percentiles(values):
-    """p50, p99, p99.9 and the longest, as cells."""
+    """Formats p50, p99, p99.9 and the maximum as table cells."""
     ordered = sorted(values)
     return [f"{ordered[min(len(ordered) - 1, int(len(ordered) * share))]:.2f}" for share in (0.5, 0.99, 0.999, 1)]
 
@@ -202,7 +202,7 @@ def text(churn):
     goals.at_most("the file, last quarter, kB", size[1] / 1024, size[0] / 1024 * 1.5 + 1024, "{:,.0f}")
     goals.at_most("the log (WAL), most, kB", wal / 1024, WAL_BYTES / 1024, "{:,.0f}")
     passed = goals.all_met() and not churn.kills.errors
-    # told, as the machine may have a part in it
+    # Latency depends on machine load, so it is reported but does not fail the run.
     goals.at_most("slowest answer of DNS, ms", max(w.dns_ms), SLOW_MS, "{:.1f}")
     lines = [
         f"{churn.args.minutes:g} minutes, {churn.writes:,} writes by 16 connections, {next(churn.n_short):,} leases "

@@ -1,4 +1,4 @@
-"""The parts of a soak that kill: with a good disk, with one that fails, and with power failures."""
+"""The crash tests of the soak run: plain kills, kills with disk faults, and power failures."""
 
 import errno
 import random
@@ -7,13 +7,13 @@ import time
 import report
 from store_kills import Kills, faulty_server, inject
 
-SHARE = 5          # of the kills: what faults and power get
+SHARE = 5          # The parts "faults" and "power" perform --kills divided by this number.
 VIOLATIONS_MAX = 20
-NOTE_EVERY = 10    # rounds
+NOTE_EVERY = 10    # rounds between summaries in the log
 
 
 def inject_sync_faults(disk, rng):
-    """Syncs that take their time and now and then fail, one or a row of them."""
+    """Delays syncs and occasionally makes one or several of them fail."""
     luck = rng.random()
     if luck < 0.06:
         error, share = rng.choice((errno.EIO, errno.ENOSPC)), rng.choice((0.1, 0.5, 1.0))
@@ -39,7 +39,7 @@ def make(name, args, rng):
 
 
 def log_violations(name, kills, logged, log):
-    """Complaints that are new; returns how many there are."""
+    """Logs the violations after the first `logged`, and returns the total number."""
     for violation in kills.ledger.violations[logged:]:
         log.write(f"{name}: after {kills.kills} kills: {violation}")
     return len(kills.ledger.violations)

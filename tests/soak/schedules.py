@@ -1,4 +1,4 @@
-"""A cluster on hosts of its own under random faults, again and again; each run judges what its clients were told."""
+"""The cluster part of the soak run: executes many random fault schedules with cluster_faults.py."""
 
 import concurrent.futures
 import os
@@ -12,8 +12,8 @@ import report
 import tools
 
 FAULTS_S = 20
-RUN_S = 40             # about, with start, healing and calm
-FAILED_MAX = 5    # schedules; then there is enough to look at
+RUN_S = 40             # approximate duration of a schedule, including startup and recovery
+FAILED_MAX = 5    # The run stops after this many failed schedules.
 
 
 def skip_reason():
@@ -21,7 +21,7 @@ def skip_reason():
 
 
 def schedule(seed, folder):
-    """What the nodes have logged stays there if there is something to complain of."""
+    """Runs one schedule. Keeps the node logs under `folder` only if it finds violations."""
     folder = os.path.join(folder, str(seed))
     seen = cluster_faults.run(seed, FAULTS_S, "--keep", folder)
     if not seen["violations"]:
@@ -30,7 +30,7 @@ def schedule(seed, folder):
 
 
 def run(args, log):
-    """(text, whether all was well)"""
+    """Runs all schedules and returns (report text, whether they passed)."""
     if skip_reason() is not None:
         log.say(f"cluster: {skip_reason()}")
         return f"Not run: {skip_reason()}", False

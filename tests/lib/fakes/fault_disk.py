@@ -1,11 +1,11 @@
-"""A disk that fails when a test says so (tests/lib/fakes/fault_disk.c, preloaded into the server).
+"""Injects disk faults into a server through the preloaded library tests/lib/fakes/fault_disk.c.
 
-    disk = FaultDisk(path_of_the_store, tmp_path)
+    disk = FaultDisk(store_path, tmp_path)
     s = server(env=disk.env(), ...)
-    disk.fail("sync", errno.EIO)            # every sync from now on
-    disk.fail("write", SHORT, share=0.01)   # one of a hundred writes takes half of its bytes
+    disk.fail("sync", errno.EIO)            # every later sync fails
+    disk.fail("write", SHORT, share=0.01)   # 1 % of the writes are short
     disk.heal()
-    assert disk.faults("sync") > 0          # it really hit
+    assert disk.faults("sync") > 0          # a fault was injected
 """
 
 import mmap
@@ -14,10 +14,10 @@ import random
 import struct
 
 OPS = ("open", "write", "sync", "truncate")
-SHORT = 0  # in place of an errno: the call takes half of the bytes
+SHORT = 0  # Used instead of an errno: the call writes only half of the bytes.
 
 _HEAD = struct.Struct("=Q")
-_RULE = struct.Struct("=IIIIQQ")  # per million, errno, skip, delay in µs; calls, faults
+_RULE = struct.Struct("=IIIIQQ")  # failures per million, errno, calls to skip, delay in µs, call and fault counters
 _STEER = struct.Struct("=IIII")
 SECTOR = 4096
 
@@ -27,14 +27,15 @@ def library():
 
 
 def skip_reason():
-    """None if a server can be given such a disk, or what is missing."""
+    """Returns None if disk faults can be injected, otherwise the reason."""
     return None if os.access(library(),
                              os.R_OK) else "FAULT_DISK_SO does not name the built tests/lib/fakes/libfault_disk.so"
 
 
 class FaultDisk:
     def __init__(self, path, folder, seed=1, keeps_synced=False):
-        """`path`: the store's file. `folder`: of the control file. `keeps_synced`: for cut_power()."""
+        """`path` is the database file, and `folder` receives the control file. `keeps_synced` maintains a copy of the
+        synced data, which cut_power() requires."""
         self.path = os.path.realpath(path)
         self.keeps_synced = keeps_synced
         self.control = os.path.join(folder, "fault-disk")
@@ -53,7 +54,8 @@ class FaultDisk:
         return _HEAD.size + OPS.index(op) * _RULE.size
 
     def fail(self, op, error, share=1.0, skip=0, delay_s=0.0):
-        """A share of the calls of `op`, after `skip` that pass, end with `error`; each takes `delay_s` longer."""
+        """Lets `skip` calls of `op` succeed, then fails the fraction `share` with `error`. Delays calls by
+        `delay_s`."""
         _STEER.pack_into(self._map, self._at(op), round(share * 1e6), error, skip, round(delay_s * 1e6))
 
     def slow(self, op, delay_s):
@@ -72,19 +74,19 @@ class FaultDisk:
     def all_faults(self):
         return sum(map(self.faults, OPS))
 
-    # ── power ──
+    # ── power failure ──
 
     def files(self):
         return [self.path + part for part in ("", "-wal", "-journal") if os.path.exists(self.path + part)]
 
     def cut_power(self, rng=random):
-        """After a kill -9: of what was written and never synced, each sector is there or not, by chance. Returns how
-        many sectors were lost."""
+        """Simulates a power failure after kill -9 by discarding unsynced sectors at random. Returns how many were
+        lost."""
         lost = 0
         for path in self.files():
             lost += _lose_unsynced(path, rng)
         if os.path.exists(self.path + "-shm"):
-            os.unlink(self.path + "-shm")  # memory, for all that its name is in a folder
+            os.unlink(self.path + "-shm")  # SQLite's shared memory does not survive a power failure.
         return lost
 
 

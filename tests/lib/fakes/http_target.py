@@ -9,14 +9,13 @@ from ports import free_port
 
 
 class HttpTarget:
-    """Answers every GET with `status`. Counts requests by status, connections, and how many requests ran at the same
-    time."""
+    """Responds to every GET with `status`. Counts connections, requests by status, and concurrent requests."""
 
     def __init__(self, address="127.0.0.1", certificate=None):
         self.address = address
         self.certificate = certificate  # (certificate file, key file)
         self.status = 200
-        self.delay = threading.Event()  # waited for up to `delay_s` before each answer
+        self.delay = threading.Event()  # Each response waits up to `delay_s` for this event.
         self.delay_s = 0
         self.counts = {}
         self.connections = 0
@@ -24,7 +23,7 @@ class HttpTarget:
         self.running = self.peak = 0
         self._lock = threading.Lock()
         self._server = None
-        self.port = free_port()  # for each start
+        self.port = free_port()  # The port stays the same across restarts.
 
     def start(self):
         target = self
@@ -91,7 +90,7 @@ class HttpTarget:
         handler.wfile.write(b"ok")
 
     def stop(self):
-        """As if the program had been killed: nobody listens, open connections are cut. start() brings it back."""
+        """Simulates a crash by closing the listener and all connections. start() may be called again."""
         if self._server is None:
             return
         self._server.shutdown()

@@ -1,4 +1,4 @@
-"""An upstream of our own: a name server on loopback that answers as the test says, and remembers what it was asked."""
+"""A fake upstream name server on loopback. The test defines its responses and can inspect the queries it received."""
 
 import socket
 import struct
@@ -10,18 +10,18 @@ import dns.rcode
 import dns.rrset
 
 ADDRESS = "203.0.113.7"
-ONCE = {"forward.tries": 1, "forward.timeout": "20s"}  # for who counts questions: a busy upstream is not asked again
+ONCE = {"forward.tries": 1, "forward.timeout": "20s"}  # Disables retries, for tests that count upstream queries.
 
 
 def found(query, address=ADDRESS, ttl=300):
-    """The usual answer: every name has this address."""
+    """Builds the default response, which resolves any name to `address`."""
     answer = dns.message.make_response(query, recursion_available=True)
     answer.answer.append(dns.rrset.from_text(query.question[0].name, ttl, "IN", "A", address))
     return answer
 
 
 def failed(rcode):
-    """A behaviour that answers with this rcode, "SERVFAIL"."""
+    """Returns a query handler that responds with `rcode`, for example "SERVFAIL"."""
     def answer(query):
         response = dns.message.make_response(query, recursion_available=True)
         response.set_rcode(dns.rcode.from_text(rcode))
@@ -34,9 +34,10 @@ def silent(_query):
 
 
 class Upstream:
-    """`behave` gets each query, a dns.message.Message that also has its `transport`, and returns an answer, bytes to
-    send as they are, a list of them, or None. A context manager; `address` is "127.0.0.1:PORT", `queries` what came:
-    (query, "udp" or "tcp", port)."""
+    """A context manager that serves UDP and TCP at `address` ("127.0.0.1:PORT").
+
+    `behave` is called with each query, a dns.message.Message with an added `transport` attribute. It returns a
+    response, raw bytes, a list of these, or None. `queries` records (query, "udp" or "tcp", source port)."""
 
     def __init__(self, behave=found, host="127.0.0.1", port=0):
         self.behave = behave
@@ -47,7 +48,7 @@ class Upstream:
         self.threads = [threading.Thread(target=run) for run in (self._serve_udp, self._serve_tcp)]
 
     def _listen(self, host, port):
-        """One port for both; what the kernel gives for one may be taken for the other."""
+        """Binds TCP and UDP to the same port. Retries if the ephemeral TCP port is already in use for UDP."""
         while True:
             self.tcp = socket.create_server((host, port))
             self.udp = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
@@ -70,7 +71,7 @@ class Upstream:
         self.close()
 
     def close(self):
-        """From now on nobody listens here. Repeating it is harmless."""
+        """Stops the server and closes its sockets. Idempotent."""
         if self.is_closed:
             return
         self.is_closed = True

@@ -1,4 +1,4 @@
-"""Several real nodes on one real etcd:
+"""Runs a cluster of rollcalld processes on a real etcd.
 
     def test_a_service_is_found_everywhere(cluster):
         c = cluster(nodes=3)
@@ -15,7 +15,7 @@ from waiting import TIMEOUT_S, wait_until
 
 class Cluster:
     def __init__(self, nodes=3, members=1, options=None, **etcd):
-        """`options`: of every node; `etcd`: of Etcd. Call start()."""
+        """`options` apply to every node, and `etcd` is passed to Etcd(). Nothing runs until start() is called."""
         self.etcd = Etcd(members, **etcd)
         self.options = options or {}
         self.nodes = []
@@ -28,7 +28,7 @@ class Cluster:
         return self
 
     def add(self, name, start=True, **kw):
-        """One more node; `kw`: of Server. Not started, it is there to be started later."""
+        """Adds a node and, unless `start` is false, starts it. `kw` is passed to Server()."""
         options = {"store.type": "etcd", "etcd.endpoints": self.etcd.endpoints, "etcd.node": name, **self.options,
                    **kw.pop("options", {})}
         node = Server(options=options, **kw)
@@ -46,13 +46,13 @@ class Cluster:
         return [n for n in self.nodes if n.is_running()]
 
     def wait_answer(self, name, addresses, deadline=TIMEOUT_S, nodes=None):
-        """Until every node that runs answers with these addresses, in any order."""
+        """Waits until every running node resolves `name` to `addresses`, in any order."""
         for node in nodes or self.running():
             wait_until(lambda n=node: sorted(n.ask(n.name(name), "A")) == sorted(addresses), deadline,
                        f"{node.node} answers {name} with {addresses}")
 
     def stop(self):
-        """Nodes first: their ends are checked. Returns what was wrong."""
+        """Stops the nodes, then etcd. Returns an error message for each node that did not exit cleanly."""
         errors = []
         for node in self.nodes:
             try:

@@ -1,8 +1,8 @@
-"""What can only be judged when all is over: the book of cluster_clients.py against CLUSTER's promises.
+"""Checks the history recorded by cluster_clients.py against the cluster's guarantees after a run.
 
-    complaints = judge(book, troubles, timing)
+    violations = verify(history, faults, timing)
 
-`troubles`: (begin, end) of everything that was done to the cluster."""
+`faults` lists the (begin, end) time of every injected fault."""
 
 import math
 from collections import namedtuple
@@ -11,8 +11,8 @@ import linearizable
 from cluster_clients import SHORT_LEASE_S
 
 Timing = namedtuple("Timing", "session_s freshness_s")
-ADOPTION_S = 2.0  # from the end of a session until others have taken its instances over
-MARGIN_S = 1.0    # for a busy machine, and the time between two looks
+ADOPTION_S = 2.0  # time from the expiry of a node's session until other nodes own its instances
+MARGIN_S = 1.0    # allows for machine load and the polling interval
 
 
 def verify(history, faults, timing):
@@ -28,7 +28,7 @@ def histories(history):
             shown = history.shown.get((*key, op.value), math.inf) if op.kind == linearizable.PUT else math.inf
             if shown < op.begin:
                 violations.append(f"{key}: {op} was seen at {shown:.3f} already")
-            op.end = min(op.end, shown)  # whoever could see it knows that it had happened
+            op.end = min(op.end, shown)  # The write took effect no later than when a client first saw it.
         violation = linearizable.verify(ops)
         if violation is not None:
             violations.append(f"{key}: {violation}")
@@ -36,7 +36,8 @@ def histories(history):
 
 
 def revisions(history):
-    """Who registers after somebody else had his answer gets a higher revision, whatever the node."""
+    """Checks that a registration gets a higher revision than all that were acknowledged before it began, on any
+    node."""
     violations, highest = [], -1
     ended = iter(sorted((end, revision >> history.revision_bits) for _, end, revision in history.revisions))
     at, revision = next(ended, (math.inf, 0))
@@ -50,18 +51,19 @@ def revisions(history):
     return violations
 
 
-# ── leases that nobody renews ──
+# ── abandoned leases ──
 
 def latest_end(renewed, faults, timing):
-    """When an instance is gone at the latest that was renewed then for the last time. Trouble has an aftermath: a
-    member of etcd that was cut off makes the others elect a leader when it is back, and time without one does not
-    count."""
+    """Returns the latest permitted expiry of a lease last renewed at `renewed`. Each fault adds its duration and a
+    recovery time: an etcd member that rejoins can force an election, and expiry is suspended while there is no
+    leader."""
     keeps = SHORT_LEASE_S * 1.001 + timing.freshness_s
     limit, left = renewed + keeps + MARGIN_S, sorted(faults)
     while left and left[0][0] < limit:
         begin, end = left.pop(0)
         if end > renewed:
-            # a death costs a session and its adoption; a change of etcd's leader may renew the session once in full
+            # Failover takes a session timeout plus adoption. An etcd leader change can restart the session timeout
+            # once.
             limit += end - max(begin, renewed) + 2 * timing.session_s + ADOPTION_S + keeps
     return limit
 

@@ -1,13 +1,12 @@
-"""Clients of a registry that goes through bad times, each a thread with a connection to one node or another, and the
-book of what they were told.
+"""Client threads for the cluster fault injection tests, and the history of the replies that they receive.
 
-Writer   registers, renews, deregisters and lists instances that others work on, too
-Keeper   owns an instance with a short lease, renews it at any node that responds, and occasionally abandons it
-Asker    asks one node for services that are always there
+    Writer   registers, renews, deregisters and lists instances that it shares with other writers
+    Renewer  owns an instance with a short lease, renews it at any node that responds, and occasionally abandons it
+    Querier  sends DNS queries to one node for services that are always registered
 
-What can be judged at once is (a lease that ended early, an empty answer, a node that went back in time); for the rest
-there is cluster_judge.py. A node is what Clients need of it: `host` (a context manager), `port`, `dns` (a DnsClient),
-`stamp` (another object after each start, stop and pause; None while it is not up)."""
+The clients report early expiry, empty answers and decreasing revisions immediately. cluster_checker.py checks the rest
+after the run. A node must provide `host` (a context manager), `port`, `dns` (a DnsClient) and `stamp`, an object that
+identifies the current period of uninterrupted uptime and is None while the node is down or paused."""
 
 import itertools
 import math
@@ -24,33 +23,33 @@ from listing import pairs
 from resp_client import Closed, Error, RespClient
 from waiting import wait_until
 
-TIMEOUT_S = 3.0           # for an answer of the protocol; then the connection is given up
-RENEWER_TIMEOUT_S = 0.7    # of who has a short lease: there is time for another node
+TIMEOUT_S = 3.0           # A client closes its connection if a reply takes longer.
+RENEWER_TIMEOUT_S = 0.7    # Leaves time to try another node before a short lease expires.
 DNS_TRIES, DNS_TRY_S = 2, 2.0
 LONG_LEASE = "1h"
 SHORT_LEASE_S = 2
 MAX_PER_KIND = 3
-STEADY, PER_STEADY = 6, 2  # services that are always there, and instances of each
+STEADY, PER_STEADY = 6, 2  # number of services that are always registered, and instances per service
 
 
 class History:
-    """What was seen, by all threads."""
+    """The operations and violations recorded by all client threads."""
 
     def __init__(self, freshness_s, revision_bits):
-        """`revision_bits`: so many lower bits of a revision say only the place within a transaction."""
+        """`revision_bits` is the number of low bits of a revision that encode the position within a transaction."""
         self.freshness_s, self.revision_bits = freshness_s, revision_bits
         self.ops = defaultdict(list)        # (service, id): [Op]
-        self.shown = {}                     # (service, id, version): the earliest answer that had it
+        self.shown = {}                     # (service, id, version): time of the first reply that contained it
         self.revisions = []                 # (begin, end, revision) of each registration
-        self.outages = []                  # [begin, end]: no node knew anything for certain
-        # (last renewal answered, first answer without it, name); math.inf: never seen gone
+        self.outages = []                  # [begin, end] of periods in which no node served consistent reads
+        # Abandoned leases: (time of the last renewal, time when first seen expired or math.inf, client name).
         self.abandoned = []
         self.versions = itertools.count(1)
         self.violations, self.counts = [], Counter()
         self.lock = threading.Lock()
 
     def violated(self, kind, text):
-        """What goes wrong once goes wrong a hundred times: the first few of each kind are enough."""
+        """Records a violation. Violations tend to repeat, so only the first few messages of each kind are kept."""
         with self.lock:
             self.counts[kind] += 1
             if self.counts[kind] <= MAX_PER_KIND:
@@ -66,7 +65,7 @@ class History:
 
 
 class Link:
-    """The way from one client to one node."""
+    """A connection from one client to one node that reconnects on demand."""
 
     def __init__(self, node, history, timeout_s=TIMEOUT_S):
         self.node, self.history, self.timeout_s, self.client = node, history, timeout_s, None
@@ -77,8 +76,8 @@ class Link:
             self.client = None
 
     def call(self, *words):
-        """(begin, end, reply). Reply None: no answer, or -UNAVAILABLE, which may come for something that will still
-        happen; begin None: it was not even sent."""
+        """Sends a command and returns (begin, end, reply). The reply is None if the outcome is unknown (no reply, or
+        -UNAVAILABLE). `begin` is None if the command was not sent."""
         begin = None
         try:
             if self.client is None:
@@ -107,7 +106,7 @@ class Client(threading.Thread):
         try:
             while not self.stopping.is_set():
                 self.step()
-        except Exception as error:  # a client that dies in silence would have nothing to complain about
+        except Exception as error:  # A crashed client must fail the run, because it can no longer detect violations.
             self.history.violated("a client ended", f"{self.name}: {type(error).__name__}: {error}")
             raise
         finally:
@@ -123,20 +122,20 @@ class Client(threading.Thread):
 
 
 def instances(reply):
-    """{id: (version, revision)} of a LIST."""
+    """Converts a LIST reply to {id: (version, revision)}."""
     rows = map(pairs, filter(None, reply))
     return {row["id"]: (int(pairs(row["meta"]).get("v", 0)), row["revision"]) for row in rows}
 
 
-# ── who works on what others work on ──
+# ── concurrent writers ──
 
 class Writer(Client):
-    """All its requests go to one node, so that it can tell when that node's own view goes back."""
+    """Sends all requests to one node, so that it can detect when that node reverts to older data."""
 
     def __init__(self, node, history, rng, name, keys, pause_s=0.02):
         super().__init__([node], history, rng, name)
         self.link, self.keys, self.pause_s = self.links[0], keys, pause_s
-        # of this life of the node: {key: (revision, whether it was gone after that)}
+        # `latest` is {key: (last revision seen, whether since deleted)}. It is reset when the node restarts or pauses.
         self.stamp, self.latest = None, {}
 
     def step(self):
@@ -176,13 +175,13 @@ class Writer(Client):
         if isinstance(reply, Error) and reply.startswith("NOLEASE"):
             self.note(key, begin, end, READ, None)
         elif isinstance(reply, int):
-            # the owner may not have heard yet of a deregistration elsewhere
+            # The lease owner may not yet have seen a deregistration at another node.
             self.note(key, begin - self.history.freshness_s, end, PRESENT)
         else:
             self.unexpected(("RENEW", *key), reply)
 
     def read(self, key):
-        """What everybody agrees on."""
+        """Performs a linearizable read and records the result for every instance of the service."""
         begin, end, reply = self.link.call("LIST", key[0], "CONSISTENT")
         if reply is None:
             return
@@ -192,7 +191,7 @@ class Writer(Client):
                 self.note(other, begin, end, READ, found[other[1]][0] if other[1] in found else None)
 
     def read_local(self, key):
-        """What this node knows: it may be old, never older than before, and nothing that is not decided."""
+        """Reads the node's local replica. It may be stale, but must be monotonic and contain only committed writes."""
         stamp = self.link.node.stamp
         _, end, reply = self.link.call("LIST", key[0])
         if reply is None or stamp is None or self.link.node.stamp is not stamp:
@@ -217,21 +216,20 @@ class Writer(Client):
         self.history.note_shown(key, version, at)
 
 
-# ── who keeps a lease ──
+# ── lease renewal ──
 
 class Renewer(Client):
-    """Renews at one node as long as that answers, then at another, as a client does that has a list of them; what has
-    become of the lease it asks all of them."""
+    """Renews a lease at one node and fails over when that node stops replying. Checks the lease at random nodes."""
 
     def __init__(self, nodes, history, rng, name, abandon_rate=0.04):
         super().__init__(nodes, history, rng, name, RENEWER_TIMEOUT_S)
         self.abandon_rate = abandon_rate
         self.key = (name, "i")
         self.sticky = self.latest = rng.choice(self.links)
-        self.promised = self.answered = 0.0  # until then; when the last renewal was answered
+        self.promised = self.answered = 0.0  # earliest permitted expiry; time of the last acknowledged renewal
         self.is_registered = False
-        self.address = None                  # another one for each registration
-        self.seen_by = set()                 # stamps of nodes that have answered with it
+        self.address = None                  # unique to each registration
+        self.seen_by = set()                 # stamps of the nodes that have served this address
 
     def step(self):
         if not self.is_registered:
@@ -243,7 +241,7 @@ class Renewer(Client):
         self.pause(0.15)
 
     def first_answer(self, links, words):
-        """(begin, end, reply) of the first node that answers; reply None: there is none."""
+        """Tries the links in order and returns the first (begin, end, reply). The reply is None if all fail."""
         for link in links:
             begin, end, reply = link.call(*words)
             if reply is not None:
@@ -255,7 +253,7 @@ class Renewer(Client):
         return self.first_answer(self.rng.sample(self.links, len(self.links)), words)
 
     def call_sticky(self, *words):
-        """At the node that answered last time, if it still does."""
+        """Sends a command to the node that replied last, and fails over to the others."""
         begin, end, reply = self.first_answer(sorted(self.links, key=lambda link: link is not self.sticky), words)
         self.sticky = self.latest if reply is not None else self.sticky
         return begin, end, reply
@@ -265,7 +263,7 @@ class Renewer(Client):
         self.answered = end
 
     def gone(self, what, at):
-        """It is not there any more, as everybody agrees on."""
+        """Records that the instance was removed, which is a violation if its lease had not yet expired."""
         if at < self.promised:
             self.history.violated("a lease ended early",
                                   f"{self.name}: {what} {self.promised - at:.3f} s before its end, at {at:.3f}")
@@ -298,8 +296,8 @@ class Renewer(Client):
             self.gone("not in LIST", end)
 
     def check_dns(self):
-        """Who has seen it goes on answering, if with another address: of an earlier registration that had no answer,
-        and was done late."""
+        """Checks that a node that has served the instance keeps serving it during the lease. The address may differ,
+        because an earlier registration that timed out can commit late."""
         node = self.rng.choice(self.links).node
         stamp = node.stamp
         if stamp is None:
@@ -317,7 +315,7 @@ class Renewer(Client):
                                   "lease")
 
     def abandon(self):
-        """No renewal any more: how long does it stay?"""
+        """Stops renewing and records when the instance expires."""
         end, silent_since = math.inf, None
         while self.is_registered and not self.stopping.is_set():
             asked = time.monotonic()
@@ -334,10 +332,10 @@ class Renewer(Client):
         self.history.abandoned.append((self.answered, end, self.name))
 
 
-# ── who only asks ──
+# ── DNS queries ──
 
 def query(node, service, history):
-    """The answer that a client gets which tries twice; None: none."""
+    """Sends an A query with one retry. Returns the response, or None if both attempts fail."""
     stamp = node.stamp
     for _ in range(DNS_TRIES):
         try:
@@ -346,7 +344,7 @@ def query(node, service, history):
         except (OSError, dns.exception.DNSException):
             continue
         if answer.rcode() in (dns.rcode.SERVFAIL, dns.rcode.REFUSED):
-            continue  # a client goes to another server, and this one should not make it
+            continue  # These rcodes would make a resolver fail over, so they count as failures.
         history.count("DNS")
         return answer
     if stamp is not None and node.stamp is stamp:
@@ -372,15 +370,15 @@ class Querier(Client):
 
 
 def register_steady(nodes, history):
-    """What Askers ask for. All nodes answer it when this returns."""
+    """Registers the services that the Querier threads look up, and waits until every node serves them."""
     link = Link(nodes[0], history)
     for service, n in itertools.product(range(STEADY), range(PER_STEADY)):
         words = ("REGISTER", f"steady-{service}", f"10.9.{service}.{n}", 80, "TTL", LONG_LEASE)
-        # etcd may still be busy with its start
+        # Retry, because etcd may still be starting.
         reply = wait_until(lambda w=words: link.call(*w)[2], what=f"{words} is answered")
         if not isinstance(reply, list):
             raise AssertionError(f"{words}: {reply}")
     link.close()
-    for node in nodes:  # what is registered last is known last
+    for node in nodes:  # Replication is ordered, so it is enough to check the last service.
         wait_until(lambda n=node: (answer := query(n, f"steady-{STEADY - 1}", history)) is not None
                    and records(answer, "A"), what=f"{node.name} answers what was registered")

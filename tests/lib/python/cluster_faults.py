@@ -1,9 +1,9 @@
-"""One registry on several hosts, clients at all of them, and a seeded schedule of what goes wrong there:
+"""Runs a cluster in network namespaces, with clients on every host, under a random schedule of faults.
 
     unshare --pid --mount-proc --fork --kill-child -- python3 cluster_faults.py --seed 7 --seconds 15
 
-prints a line of JSON: seed, complaints, counts, and the plan. The same seed makes the same plan; what the machine makes
-of it differs a little each time. `run()` of another program starts it as hosts.py wants it."""
+Prints one line of JSON with the seed, violations, counters and schedule. The seed determines the schedule, but not the
+exact timing. Other programs call run(), which starts this script in the namespaces that hosts.py requires."""
 
 import argparse
 import concurrent.futures
@@ -28,19 +28,19 @@ from rollcall_server import Server, ServerError
 from waiting import wait_until
 
 NODES = 3
-SERVICES, PER_SERVICE = 8, 3          # that Writers work on
+SERVICES, PER_SERVICE = 8, 3          # services and instances that the writers share
 RENEWERS_PER_NODE, WRITERS_PER_NODE = 2, 2
 TIMING = cluster_checker.Timing(session_s=2, freshness_s=1)
-REVISION_BITS = 7                     # of a public revision: the place within etcd's
-HEALING_S = 30                        # until everybody takes writes again, when nothing is broken any more
-AGREEING_S = 15                       # a write is decided, or given up, within five
-TIMEOUT_S = 600                      # for a start: whoever waits for it has a deadline of his own
-ERROR_BYTES = 3000                    # of a log, its last ones
+REVISION_BITS = 7                     # low bits of a registry revision: the position within an etcd transaction
+HEALING_S = 30                        # All nodes must accept writes this soon after the last fault.
+AGREEING_S = 15                       # Time allowed for convergence. A write commits or times out within 5 s.
+TIMEOUT_S = 600                      # Startup timeout. Callers of Node.wait() apply a shorter one.
+ERROR_BYTES = 3000                    # length of the log tail included in an error
 PORT = 5380
 
 
 class Node:
-    """A rollcalld on a host; also what the clients need of it."""
+    """A rollcalld process on a simulated host, with the attributes that cluster_clients.py requires."""
 
     def __init__(self, host, options):
         self.host, self.name, self.port, self.stamp = host, f"node{host.number}", PORT, None
@@ -49,10 +49,10 @@ class Node:
                "registry.listen": f"127.0.0.1:{PORT},{host.address}:{PORT}"}
         self.server = Server(dev=False, dns=None, registry=None, options={**own, **options})
         self.starting, self.errors = None, []
-        self.lock, self.is_ready, self.is_down = threading.Lock(), False, False  # away: we have killed or stopped it
+        self.lock, self.is_ready, self.is_down = threading.Lock(), False, False  # down: killed or paused by the test
 
     def start(self):
-        """Returns at once: without etcd it may take as long as the trouble does."""
+        """Starts the node in the background, because startup blocks while etcd is unavailable."""
         self.is_ready = self.is_down = False
         self.starting = threading.Thread(target=self._start, daemon=True)
         self.starting.start()
@@ -63,14 +63,14 @@ class Node:
                 self.server.expected_status = 0
                 self.server.start()
         except ServerError as error:
-            if not self.is_down:  # by a signal of ours, before it was ready
+            if not self.is_down:  # The error is expected if the test killed the node during startup.
                 self.errors.append(str(error)[-ERROR_BYTES:])
             return
         self.dns = self.server.dns
         self._set(is_ready=True)
 
     def _set(self, **what):
-        """`stamp` is there while the node is ready and not away, however close the one came to the other."""
+        """Updates the flags and `stamp` atomically. `stamp` is set only while the node is ready and not down."""
         with self.lock:
             vars(self).update(what)
             self.stamp = object() if self.is_ready and not self.is_down else None
@@ -81,7 +81,7 @@ class Node:
             raise AssertionError(f"{self.name} is not ready, after {seconds} s at most:\n{self.server.log()[-2000:]}")
 
     def _end(self, number):
-        """Of a process that may not be ready yet. Its end is that of _start, too."""
+        """Signals the process, which may still be starting, and waits for the startup thread."""
         self._set(is_down=True)
         wait_until(lambda: self.server.process is not None or not self.starting.is_alive(), 5)
         if self.server.process is not None:
@@ -92,10 +92,10 @@ class Node:
         self._end(signal.SIGKILL)
         if self.server.process is not None:
             self.server.process.wait()
-        self.server.process = None  # so that nobody takes it for the next one, which is not there at once
+        self.server.process = None  # The next start is asynchronous, so a stale handle could be mistaken for it.
 
     def end(self):
-        """As an operator does it. What a sanitizer has to say, or another status than 0, goes to `errors`."""
+        """Stops the node with SIGTERM. Adds a sanitizer report or a non-zero exit status to `errors`."""
         self._end(signal.SIGTERM)
         try:
             self.server.stop()
@@ -122,7 +122,7 @@ class Cluster:
         self.nodes = [Node(host, self.options(store, host)) for host in self.hosts]
 
     def endpoints(self, host):
-        """The member of this host is asked first."""
+        """Returns the etcd endpoints, with the member on `host` first."""
         members = self.etcd.members
         return ",".join(m.endpoint for m in members[host.number:] + members[:host.number])
 
@@ -141,7 +141,7 @@ class Cluster:
             node.wait(HEALING_S)
 
     def close(self, keep=None):
-        """`keep`: a folder for what the nodes have logged."""
+        """Destroys the cluster. If `keep` is set, the node logs are copied to that directory."""
         for node in self.nodes:
             if node.starting is not None:
                 node.kill()
@@ -154,7 +154,7 @@ class Cluster:
         self.hosts.close()
 
 
-# ── what goes wrong: each returns what ends it ──
+# ── faults: each function returns a callback that undoes the fault ──
 
 def kill_node(c, n):
     c.nodes[n].kill()
@@ -187,7 +187,7 @@ def cut_host(c, n):
 
 
 def partition_hosts(c, n):
-    """This one and the next do not hear each other."""
+    """Blocks traffic between host n and the next host."""
     pair = n, (n + 1) % len(c.hosts)
     c.hosts.part(*pair)
     return lambda: c.hosts.join(*pair)
@@ -199,7 +199,7 @@ def disturb_host(c, n):
 
 
 def in_the_background(act):
-    """etcd may be in trouble, too, and must not hold the plan up."""
+    """Runs `act` in a thread, so that an unavailable etcd does not delay the schedule."""
     return lambda c, n: threading.Thread(target=act, args=(c, n), daemon=True).start()
 
 
@@ -213,11 +213,11 @@ def move_leader(c, n):
     answer = c.etcd.ctl_at(n, "endpoint", "status", "--write-out=json")
     if answer is not None:
         me = json.loads(answer)[0]["Status"]["header"]["member_id"]
-        for at in range(len(c.etcd.members)):  # only the leader can be asked
+        for at in range(len(c.etcd.members)):  # Only the current leader accepts this command.
             c.etcd.ctl_at(at, "move-leader", f"{me:x}")
 
 
-# name: (function, what it takes hold of, how often, longest in seconds; 0: over at once)
+# name: (function, affected resource, relative frequency, maximum duration in seconds or 0 if instantaneous)
 FAULTS = {
     "kill a node": (kill_node, "node", 4, 3),
     "end a node": (end_node, "node", 1, 1),
@@ -230,12 +230,12 @@ FAULTS = {
     "compact": (in_the_background(compact), None, 2, 0),
     "move etcd's leader": (in_the_background(move_leader), None, 1, 0),
 }
-LOCAL = ("kill a node", "end a node", "stop a node")  # what can happen without etcd
+LOCAL = ("kill a node", "end a node", "stop a node")  # faults that apply without etcd
 
 
 def make_plan(rng, seconds, count, names):
-    """[(when, until, name, number)]; a thing is in one kind of trouble at a time, and pairs are parted one at a
-    time."""
+    """Returns a schedule [(start, end, fault name, host number)]. Faults on one resource never overlap, and at most one
+    pair of hosts is partitioned at a time."""
     plan, at, busy = [], 0.5, {}
     weights = [FAULTS[name][2] for name in names]
     while at < seconds:
@@ -251,7 +251,7 @@ def make_plan(rng, seconds, count, names):
 
 
 def execute(cluster, plan):
-    """Returns the troubles, as cluster_judge wants them."""
+    """Injects the scheduled faults and returns the actual [begin, end] time of each."""
     begin, faults, undo = time.monotonic(), [], []
     steps = sorted([(at, 0, i) for i, (at, *_) in enumerate(plan)]
                    + [(until, 1, i) for i, (_, until, *_) in enumerate(plan)])
@@ -269,7 +269,7 @@ def execute(cluster, plan):
     return faults
 
 
-# ── a run ──
+# ── running a schedule ──
 
 def make_clients(nodes, history, rng):
     keys = [(f"shared-{s}", f"i{i}") for s in range(SERVICES) for i in range(PER_SERVICE)]
@@ -291,7 +291,7 @@ def accepts_writes(node, history):
 
 
 def versions_at(node, history):
-    """{(service, id): version} as everybody agrees; None while the node cannot say."""
+    """Returns {(service, id): version} from consistent reads at `node`, or None if it is unavailable."""
     link, found = Link(node, history), {}
     try:
         for service in range(SERVICES):
@@ -305,13 +305,13 @@ def versions_at(node, history):
 
 
 def agree(nodes, history):
-    """Everybody has the same, once the last requests of clients that have given up are through."""
+    """Returns whether all nodes list the same instances. Writes that timed out may delay this briefly."""
     seen = [versions_at(node, history) for node in nodes]
     return None not in seen and all(one == seen[0] for one in seen)
 
 
 def heal(cluster, history, faults):
-    """Everything works again, and that soon."""
+    """Removes all network faults and checks that every node accepts writes within HEALING_S."""
     cluster.hosts.heal()
     begin = time.monotonic()
     try:
@@ -366,7 +366,7 @@ def run_schedule(args):
 
 
 def run(seed, seconds, *more, timeout=300):
-    """The result of a run in a program of its own."""
+    """Runs one schedule in a subprocess and returns its result."""
     command = [*PREFIX, sys.executable, "-B", os.path.realpath(__file__), "--seed", str(seed),
                "--seconds", str(seconds), *more]
     try:
@@ -381,7 +381,7 @@ def run(seed, seconds, *more, timeout=300):
 
 @contextlib.contextmanager
 def run_pool(at_once):
-    """A pool for runs. Whoever leaves it early waits for those that have begun, not for the others."""
+    """Yields a thread pool. On exit, waits for running schedules and cancels the queued ones."""
     pool = concurrent.futures.ThreadPoolExecutor(at_once)
     try:
         yield pool

@@ -1,5 +1,4 @@
-"""DNS from the outside: dnspython for what a program sees, dig, kdig and drill for what people type, bare sockets for
-packets that no client would send."""
+"""DNS clients for tests: dnspython, wrappers for dig, kdig and drill, and plain sockets for malformed packets."""
 
 import re
 import socket
@@ -17,13 +16,13 @@ from waiting import TIMEOUT_S
 
 
 def split_address(text):
-    """"127.0.0.1:53" or "[::1]:53" as (host, port)."""
+    """Splits "127.0.0.1:53" or "[::1]:53" into (host, port)."""
     host, port = text.rsplit(":", 1)
     return host.strip("[]"), int(port)
 
 
 class DnsClient:
-    """Asks one DNS listener."""
+    """Sends queries to one DNS listener."""
 
     def __init__(self, address):
         self.host, self.port = split_address(address)
@@ -32,8 +31,8 @@ class DnsClient:
     # ── dnspython ──
 
     def query(self, name, rdtype="A", tcp=False, timeout=TIMEOUT_S, **make_query):
-        """The whole answer as a dns.message.Message. `make_query`: rdclass, use_edns, payload, want_dnssec, options,
-        flags. Without use_edns the question goes out without OPT."""
+        """Returns the response as a dns.message.Message. `make_query` accepts rdclass, use_edns, payload, want_dnssec,
+        options and flags. By default, the query has no OPT record."""
         q = dns.message.make_query(name, rdtype, **make_query)
         return self.exchange(q, tcp, timeout)
 
@@ -42,13 +41,13 @@ class DnsClient:
         return ask(message, self.host, port=self.port, timeout=timeout)
 
     def ask(self, name, rdtype="A", **kw):
-        """The answer section's records of the asked type, as text, in the order of the packet."""
+        """Sends a query and returns the answer records of type `rdtype` as strings, in wire order."""
         return records(self.query(name, rdtype, **kw), rdtype)
 
     def rcode(self, name, rdtype="A", **kw):
         return dns.rcode.to_text(self.query(name, rdtype, **kw).rcode())
 
-    # ── programs ──
+    # ── command line tools ──
 
     def dig(self, *args, check=True):
         return self._program(["dig", f"@{self.host}", "-p", str(self.port), "+tries=1", "+time=60"], args, check)
@@ -67,7 +66,7 @@ class DnsClient:
             raise AssertionError(f"{' '.join(done.args)} ended with {done.returncode}:\n{done.stdout}")
         return done.stdout
 
-    # ── bare packets ──
+    # ── raw packets ──
 
     def udp_socket(self, timeout=TIMEOUT_S):
         s = socket.socket(self.family, socket.SOCK_DGRAM)
@@ -76,7 +75,7 @@ class DnsClient:
         return s
 
     def send_udp(self, packet, timeout=TIMEOUT_S):
-        """One datagram out, one in; None if nothing comes within `timeout`."""
+        """Sends a datagram and returns the response, or None on a timeout or a closed port."""
         with self.udp_socket(timeout) as s:
             s.send(packet)
             try:
@@ -120,7 +119,7 @@ class TcpSession:
         return answer
 
     def is_closed(self):
-        """True when the server has closed; waits for it up to the timeout."""
+        """Waits up to the socket timeout and returns whether the server closed the connection."""
         try:
             return self.socket.recv(1) == b""
         except ConnectionResetError:

@@ -1,4 +1,4 @@
-"""A real etcd, of one member or several, on loopback, or on hosts that the test made (hosts.py).
+"""Runs a real etcd cluster of one or more members, on loopback or on simulated hosts (hosts.py).
 
     with Etcd(3) as etcd:
         etcd.endpoints                  # "127.0.0.1:40001,127.0.0.1:40003,..."
@@ -34,13 +34,13 @@ class EtcdMember:
         self.endpoint = f"{at}:{ports[0]}"
         self.url = f"{scheme}://{self.endpoint}"
         self.peer_url = f"http://{at}:{ports[1]}"
-        self.health_url = f"http://{at}:{ports[2]}"  # in the clear, whatever clients speak
+        self.health_url = f"http://{at}:{ports[2]}"  # plain HTTP, even if clients use TLS
         self.args = args
         self.process = None
         self.log_path = os.path.join(folder, f"{name}.log")
 
     def start(self):
-        """Returns at once; see Etcd.wait_healthy."""
+        """Starts the member without waiting for it; see Etcd.wait_healthy()."""
         command = [self.tool.program, "--name", self.name, "--data-dir", os.path.join(self.folder, self.name),
                    "--listen-client-urls", self.url, "--advertise-client-urls", self.url,
                    "--listen-peer-urls", self.peer_url, "--initial-advertise-peer-urls", self.peer_url,
@@ -79,10 +79,14 @@ class EtcdMember:
 
 
 class Etcd:
-    """`args`: more arguments for each member. `tls`: a folder with ca.pem, and server.pem and client.pem with their
-    keys (*.key); clients must show a certificate then. `hosts`: a member on each of them, in place of `n` on loopback.
-    `syncs`: they wait for the disk, which a bench wants; others may keep that busy for seconds, and what a killed
-    process has written is there all the same. A context manager."""
+    """An etcd cluster of `n` members. A context manager.
+
+        args   additional arguments for each member
+        tls    a directory with ca.pem, server.pem, client.pem and the *.key files; enables mutual TLS
+        hosts  runs one member on each of these hosts instead of on loopback
+        syncs  enables fsync, for benchmarks
+
+    Tests disable fsync because it can take seconds on a busy disk, and unsynced data survives kill -9 anyway."""
 
     def __init__(self, n=1, args=(), tls=None, hosts=None, syncs=False):
         tool = Tool("etcd")
@@ -109,7 +113,7 @@ class Etcd:
         return self
 
     def wait_healthy(self):
-        """Until each member that runs can read what a majority holds."""
+        """Waits until every running member reports that it is healthy, which requires a quorum."""
         for member in self.members:
             if member.process is not None:
                 wait_until(lambda m=member: self._is_healthy(m), START_DEADLINE, f"etcd {member.name} is healthy")
@@ -144,15 +148,14 @@ class Etcd:
         return ",".join(m.endpoint for m in self.members)
 
     def ctl(self, *args):
-        """etcdctl; its output, or an AssertionError."""
+        """Runs etcdctl and returns its output. Raises AssertionError on failure."""
         tool = Tool("etcdctl")
         tool.env["ETCDCTL_API"] = "3"
         return tool.accepts(f"--endpoints={self.endpoints}", f"--command-timeout={TIMEOUT_S:.0f}s", *self.ctl_args,
                             *args)
 
     def ctl_at(self, number, *args):
-        """etcdctl on the host of that member, which alone is asked. Its output, or None if it fails: etcd may be in
-        trouble."""
+        """Runs etcdctl against one member, on that member's host. Returns the output, or None on failure."""
         tool = Tool("etcdctl")
         tool.env["ETCDCTL_API"] = "3"
         with self.members[number].host:

@@ -1,4 +1,4 @@
-"""A reader of GET /v1/events, as strict as the format allows."""
+"""A strict client for the server-sent events of GET /v1/events."""
 
 import http.client
 import json
@@ -32,7 +32,7 @@ class EventStream:
         return event, data
 
     def until_live(self):
-        """All events before "live", in short."""
+        """Reads up to the "live" event and returns the preceding events, summarised by brief()."""
         found = []
         while (event := self.next())[0] != "live":
             found.append(brief(event))

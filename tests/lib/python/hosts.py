@@ -1,20 +1,18 @@
-"""Hosts of the test's own: network namespaces, each with an address, joined by a bridge that can be cut.
+"""Simulates hosts as network namespaces that are connected by a bridge, and injects network faults.
 
     hosts = Hosts(3)
-    with hosts[0]:                       # this thread, and what it starts, is on that host
+    with hosts[0]:      # this thread and its child processes run on host 0
         server.start()
-    hosts.cut(2)                         # pull its cable
-    hosts.part(0, 1)                     # these two do not hear each other, the third one hears both
+    hosts.cut(2)        # disconnects host 2
+    hosts.part(0, 1)    # blocks traffic between hosts 0 and 1 only
     hosts.heal()
     hosts.close()
 
-A socket stays on the host where it was made, so one thread can talk to all of them. The namespaces have no names: they
-are held by descriptors of this process and by the processes on them, and the kernel removes them with the last of
-these. Whatever happens to the test, nothing is left on the machine.
+A socket stays in the namespace in which it was created, so one thread can reach all hosts. The namespaces are
+anonymous: the kernel removes them with their last descriptor or process, even if the test crashes.
 
-Needs root or user namespaces: why_not() says what is missing. A program that makes hosts is started behind PREFIX: then
-it is the first process of a namespace of its own, and whatever it started ends with it, at the latest when it is
-killed."""
+Requires root or user namespaces; see skip_reason(). Prefix the command line of a program that creates hosts with
+PREFIX. It then runs as PID 1 of a new PID namespace, so all its children are killed when it exits."""
 
 import contextlib
 import ctypes
@@ -33,7 +31,7 @@ libc = ctypes.CDLL(None, use_errno=True)
 
 
 def skip_reason():
-    """None if hosts can be made, or what is in the way."""
+    """Returns None if network namespaces can be created, otherwise the reason."""
     if shutil.which("ip") is None:
         return "apt-get install iproute2"
     done = subprocess.run([*PREFIX, *TRY], capture_output=True, text=True, check=False)
@@ -50,7 +48,7 @@ def _here():
 
 
 class Namespace:
-    """A context manager: inside, this thread is in it, and so is what it starts. May be nested."""
+    """A network namespace. A `with` block, which may be nested, moves the calling thread into it."""
 
     def __init__(self):
         before = _here()
@@ -85,7 +83,7 @@ class Namespace:
 
 
 class Host(Namespace):
-    """`address` on the network; 127.0.0.1 is its own."""
+    """A simulated host with `address` on the bridge and a private loopback interface."""
 
     def __init__(self, number):
         super().__init__()
@@ -120,10 +118,10 @@ class Hosts:
     def __len__(self):
         return len(self.hosts)
 
-    # ── what goes wrong with networks ──
+    # ── network faults ──
 
     def cut(self, number):
-        """The cable is out: the host hears nobody, and keeps its address."""
+        """Takes the host's link down. The host keeps its address."""
         self.hub.run("ip", "link", "set", self.port(number), "down")
 
     def plug(self, number):
@@ -134,15 +132,15 @@ class Hosts:
             self.hub.run("ip", "link", "set", self.port(number), "type", "bridge_slave", "isolated", word)
 
     def part(self, *numbers):
-        """These do not hear each other; everybody else hears them all."""
+        """Blocks traffic among these hosts. All other hosts can still reach them."""
         self._isolate(numbers, "on")
 
     def join(self, *numbers):
         self._isolate(numbers, "off")
 
     def disturb(self, number, loss=20, delay_ms=30):
-        """That share of what the host sends, in per cent, is lost, the rest late. A kernel that cannot do that
-        (sch_netem) gives it a narrow line, on which some of it is late and some lost, too."""
+        """Drops `loss` percent of the host's outgoing packets and delays the rest. Without sch_netem, falls back to a
+        bandwidth limit, which also causes delay and loss."""
         words = ["netem", "delay", f"{delay_ms}ms", f"{delay_ms // 2}ms", "loss", f"{loss}%"]
         try:
             self._queue(number, *words)
@@ -153,7 +151,7 @@ class Hosts:
         self[number].run("tc", "qdisc", "replace", "dev", "eth0", "root", *words)
 
     def calm(self, number):
-        with contextlib.suppress(OSError):  # there is none
+        with contextlib.suppress(OSError):  # The host may have no qdisc to delete.
             self[number].run("tc", "qdisc", "delete", "dev", "eth0", "root")
 
     def heal(self):

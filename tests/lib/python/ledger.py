@@ -1,13 +1,11 @@
-"""The test's own book of what it wrote and what was acknowledged: after a crash it alone says what must be there.
+"""Records the writes that a test sent and their replies, to determine which states are valid after a crash.
 
-Ops of one instance are sent in order, on one connection, and take effect in that order. So of those that were sent and
-not answered, any first few may have happened, and none of the rest; on a disk that fails (`may_refuse`) any of them, in
-order, because the server may have refused some without being able to say so. One that was answered with -UNAVAILABLE
-has not happened in the running server; in the file it may stand until the next commit has taken its place
-(docs/design/store.md), so only a crash before that commit may bring it back.
+The operations on an instance use one connection and take effect in order, so any prefix of the unacknowledged ones may
+have been applied. With disk faults (`may_refuse`), any subsequence is possible, because the server may have rejected
+some and crashed before replying. An operation rejected with -UNAVAILABLE has no effect in the running server, but may
+remain in the file until the next commit (docs/design/store.md). It may reappear only after a crash before that commit.
 
-A state is None (not registered) or (version, is_draining); the version stands for the whole description.
-"""
+A state is None (not registered) or (version, is_draining). The version determines the whole instance spec."""
 
 from collections import deque
 
@@ -15,7 +13,7 @@ PUT, DELETE, DRAIN = "put", "delete", "drain"
 
 
 def apply(state, op):
-    """`op`: (PUT, version), (DELETE,) or (DRAIN, on)."""
+    """Returns the state after `op`, which is (PUT, version), (DELETE,) or (DRAIN, on)."""
     if op[0] == DELETE:
         return None
     if op[0] == PUT:
@@ -35,7 +33,7 @@ class Entry:
 
     def __init__(self, state=None):
         self.acked = self.predicted = state
-        self.open = deque()  # Sent, in order; those refused and those not answered
+        self.open = deque()  # rejected and unacknowledged operations (Sent), oldest first
 
 
 class Ledger:
@@ -43,10 +41,10 @@ class Ledger:
         self.may_refuse = may_refuse
         self.entries = {}
         self.stamp = 0
-        self.last_commit = 0  # stamp of the youngest op that was acknowledged and changed something
-        self.highest = 0      # revision seen so far, of all lives of the server
-        self.floor = 0        # the same, before this life
-        self.revisions = set()  # of this life
+        self.last_commit = 0  # stamp of the latest acknowledged operation that changed a state
+        self.highest = 0      # highest revision seen, across restarts
+        self.floor = 0        # highest revision seen before the last restart
+        self.revisions = set()  # revisions assigned since the last restart
         self.violations = []
         self.counts = {"acknowledged": 0, "refused": 0, "not answered": 0, "not answered, but done": 0,
                        "refused, but done": 0}
@@ -60,7 +58,7 @@ class Ledger:
     def violated(self, text):
         self.violations.append(text)
 
-    # ── while it runs ──
+    # ── while the server runs ──
 
     def sent(self, key, op):
         e = self.entry(key)
@@ -73,19 +71,19 @@ class Ledger:
         return e, next(s for s in e.open if s.refused_at is None)
 
     def acknowledged(self, key, found_one=True):
-        """The oldest unanswered op of `key` is done. `found_one` False: the server said that there was no such
-        instance."""
+        """Marks the oldest pending operation on `key` as applied. `found_one` is false if the server replied that the
+        instance does not exist."""
         e, s = self._oldest(key)
         if s.op[0] != PUT and found_one != (e.acked is not None):
             self.violated(f"{key}: {s.op} was answered as if the instance was {'' if found_one else 'not '}there")
         state = apply(e.acked, s.op)
         if state == e.acked:
-            e.open.remove(s)  # nothing was written: what was refused before it stays in doubt
+            e.open.remove(s)  # Nothing was committed, so earlier rejected operations may still be in the file.
         else:
             self.last_commit = max(self.last_commit, s.stamp)
             e.acked = state
             while e.open.popleft() is not s:
-                pass  # refused before this one was written: no longer in doubt
+                pass  # This commit overwrote the earlier rejected operations.
         self.counts["acknowledged"] += 1
 
     def refused(self, key):
@@ -98,7 +96,7 @@ class Ledger:
                 e.predicted = apply(e.predicted, later.op)
 
     def revision(self, number):
-        """Handed out for a change."""
+        """Records the revision of a change. It must be unique and exceed all revisions from before the restart."""
         if number <= self.floor:
             self.violated(f"revision {number} after the restart, though {self.floor} was seen before it")
         if number in self.revisions:
@@ -107,7 +105,7 @@ class Ledger:
         self.highest = max(self.highest, number)
 
     def revision_seen(self, number):
-        """Of the whole registry, as INFO has it."""
+        """Records the registry revision reported by INFO, which must not decrease across a restart."""
         if number < self.floor:
             self.violated(f"the registry is at revision {number}, though {self.floor} was seen before the restart")
         self.highest = max(self.highest, number)
@@ -125,8 +123,8 @@ class Ledger:
         return states
 
     def verify(self, found):
-        """`found`: {key: state} of the whole registry, or a text in place of a state that no description has. What was
-        found is what counts from now on."""
+        """Checks the registry contents after a restart and adopts them as the new baseline. `found` is {key: state},
+        with an error string as the state of a corrupt instance."""
         for key in found.keys() - self.entries.keys():
             self.violated(f"{key}: {found[key]} is there and was never sent")
             self.entry(key)

@@ -1,29 +1,33 @@
-"""Has a history of one instance an order in which every answer is right?
+"""Checks that the history of operations on one instance is linearizable.
 
     history = [Op(0.1, 0.2, PUT, 7), Op(0.15, math.inf, DELETE), Op(0.3, 0.4, READ, 7)]
-    complaint = judge(history)  # None: it has
+    violation = verify(history)  # None if linearizable
 
-Linearizability, after Herlihy and Wing: each op takes effect at one moment between its request and its answer; one that
-was never answered takes effect at some moment after its request, or not at all. The search is Wing and Gong's, with the
-memory of what was tried that Lowe added. It holds for a registry if it holds for each instance, so each is judged
-alone.
+Each operation must appear to take effect atomically between its request and its reply (Herlihy and Wing). One without a
+reply may take effect at any later time, or never. Linearizability is compositional, so instances are checked
+separately. The algorithm is that of Wing and Gong, with Lowe's memoisation.
 
-The search is short because of three things that lose nothing: an op that changes nothing and would be right now is
-taken at once; writes without an answer that nobody can tell apart are tried in one order only; and whoever has an
-answer goes first."""
+Three optimisations shorten the search without losing solutions: a valid operation that does not change the state is
+applied immediately, indistinguishable unacknowledged writes are tried in one order only, and acknowledged operations
+are tried first."""
 
 import math
 
 PUT, DELETE, READ, PRESENT = "put", "delete", "read", "present"
 
-CONFIGURATIONS_MAX = 500_000  # some seconds; a history that needs more counts as wrong, so that none is passed over
+CONFIGURATIONS_MAX = 500_000  # Bounds the search to a few seconds. A history that exceeds it fails the check.
 SHOWN_MAX = 12
 
 
 class Op:
-    """`value`: PUT: the version that is written. READ: the one that was seen, None: there was no instance. DELETE:
-    whether there was one, None where nobody knows. PRESENT: a renewal was acknowledged, so there was one. `end` is
-    math.inf if there was no answer."""
+    """One client operation. `end` is math.inf if there was no reply. `value` depends on `kind`:
+
+        PUT      the version written
+        READ     the version read, or None if the instance did not exist
+        DELETE   whether the instance existed, or None if unknown
+        PRESENT  unused; an acknowledged renewal proves that the instance existed
+
+    `note` appears in error messages."""
     __slots__ = ("begin", "end", "kind", "value", "note")
 
     def __init__(self, begin, end, kind, value=None, note=""):
@@ -39,7 +43,7 @@ WRONG = object()
 
 
 def step(state, op):
-    """The state after `op`, or WRONG if its answer could not have been given."""
+    """Returns the state after `op`, or WRONG if its reply is impossible in `state`."""
     if op.kind == PUT:
         return op.value
     if op.kind == READ:
@@ -53,8 +57,7 @@ UNSEEN = "a version that nobody saw"
 
 
 def prepare(history):
-    """Without questions that were never answered, in the order of their begins; what nobody can tell apart has one
-    value."""
+    """Drops reads without a reply, gives all versions that were never read the same value, and sorts by start time."""
     seen = {op.value for op in history if op.kind == READ}
     kept = []
     for op in history:
@@ -67,11 +70,11 @@ def prepare(history):
 
 
 def candidates(ops, by_end, done):
-    """Indices of the ops that may be next: begun before any op that is not done has ended. Those with an answer
+    """Returns the indices of the operations that began before any remaining operation ended, acknowledged ones
     first."""
     horizon = next((ops[i].end for i in by_end if not done >> i & 1), math.inf)
     answered, open_ends, kinds = [], [], set()
-    first = (~done & (done + 1)).bit_length() - 1  # the lowest one that is not done
+    first = (~done & (done + 1)).bit_length() - 1  # index of the lowest clear bit
     for i in range(first, len(ops)):
         op = ops[i]
         if op.begin > horizon:
@@ -88,7 +91,7 @@ def candidates(ops, by_end, done):
 
 
 def moves(ops, by_end, done, state):
-    """What may be next, with the state after it; a single one if it costs nothing to take it now."""
+    """Returns the valid next steps as (index, new state). A step that does not change the state is returned alone."""
     out = []
     for i in candidates(ops, by_end, done):
         after = step(state, ops[i])
@@ -101,7 +104,7 @@ def moves(ops, by_end, done, state):
 
 
 def verify(history, initial=None):
-    """None, or a text that says which answer no order explains."""
+    """Returns None if the history is linearizable, otherwise an error message."""
     ops = prepare(history)
     by_end = sorted((i for i, op in enumerate(ops) if op.end != math.inf), key=lambda i: ops[i].end)
     wanted = sum(1 << i for i in by_end)
@@ -123,7 +126,7 @@ def verify(history, initial=None):
 
 
 def explain(ops, by_end, best):
-    """The first answer that is left over by the order that got furthest, and what was going on around it."""
+    """Describes the first operation that the longest valid ordering cannot include, and the operations near it."""
     done, state = best
     stuck = ops[next(i for i in by_end if not done >> i & 1)]
     around = [op for op in ops if op.begin <= stuck.end and op.end >= stuck.begin - 1]

@@ -1,15 +1,14 @@
-"""A host of the test's own whose only name server is rollcalld, for programs that know nothing of it:
+"""An isolated host whose only name server is rollcalld, for testing unmodified third-party programs.
 
     host = LoneHost(folder)
-    with host:                                     # this thread is in its network
-        server.start()                             # on 127.0.0.1:53
+    with host:                          # enters the network namespace
+        server.start()                  # on 127.0.0.1:53
     host.output("getent", "ahosts", "web.service.local")
     host.start("nginx", "-c", config)
-    host.close()                                   # ends what was started
+    host.close()                        # kills the started programs
 
-Programs have its network, and their own resolv.conf, nsswitch.conf, hosts, users and /run: what the machine itself uses
-to find names (systemd-resolved, nscd) is not there. Each address of 10.77.0.0/24 is the host's. Needs root: why_not()
-of hosts.py."""
+Programs get a private resolv.conf, nsswitch.conf, hosts file, user database and /run, so they cannot reach the
+machine's systemd-resolved or nscd. All of 10.77.0.0/24 is local. Requires root; see hosts.skip_reason()."""
 
 import os
 import subprocess
@@ -40,7 +39,7 @@ class LoneHost(Namespace):
             with open(os.path.join(folder, name), "w", encoding="utf-8") as f:
                 f.write(text)
             mounts.append(f"mount --bind {folder}/{name} /etc/{name}")
-        # on many machines it is a link into /run, which is another one here
+        # /etc/resolv.conf is often a symbolic link into /run, so its target must exist in the private /run.
         behind = folder + os.path.realpath("/etc/resolv.conf")
         os.makedirs(os.path.join(run, "nscd"))
         if behind.startswith(run + "/"):
@@ -53,7 +52,7 @@ class LoneHost(Namespace):
         return [*self.wrapper, tool.program, *map(str, args)], tool.env
 
     def start(self, name, *args, **kw):
-        """A program that stays; its end comes with that of the host."""
+        """Starts a program in the background. close() kills it."""
         command, env = self._command(name, args)
         with self:
             process = subprocess.Popen(command, env=env, stdin=subprocess.DEVNULL, **kw)
@@ -61,7 +60,7 @@ class LoneHost(Namespace):
         return process
 
     def output(self, name, *args):
-        """What a program says, on both streams, until it ends."""
+        """Runs a program and returns its combined standard output and standard error."""
         command, env = self._command(name, args)
         with self:
             return subprocess.run(command, env=env, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE,

@@ -1,4 +1,4 @@
-"""How much memory a server holds, for tests that say how much it may.
+"""Measures the memory use of a server, for tests that assert a limit.
 
     s = server(env=MEASURED)
     before = resident_kb(s.pid)
@@ -6,7 +6,7 @@
 
 import os
 
-# AddressSanitizer keeps freed memory back, 256 MB of it unless told otherwise: that is not the server's doing.
+# By default, AddressSanitizer quarantines 256 MB of freed memory, which would distort the measurement.
 MEASURED = {"ASAN_OPTIONS": ":".join(filter(None, [os.environ.get("ASAN_OPTIONS"), "quarantine_size_mb=1"]))}
 
 
@@ -16,8 +16,7 @@ def resident_kb(pid):
 
 
 def scaled_kb(pid, kb):
-    """`kb`, as the build of this server takes them: ThreadSanitizer remembers who touched each byte, AddressSanitizer
-    leaves room around each block."""
+    """Scales the memory limit `kb` by the overhead of the sanitizer that the process uses, if any."""
     with open(f"/proc/{pid}/maps", encoding="utf-8") as maps:
         libraries = maps.read()
     return kb * (12 if "libtsan" in libraries else 2 if "libasan" in libraries else 1)

@@ -1,19 +1,18 @@
-"""Ports for a server that is told one before it listens, or comes back on the same one.
+"""Reserves ports for servers that need a known port or must restart on the same one.
 
-What was closed a moment ago the kernel gives to whoever asks for any port. These are below those that it gives by
-itself, and one is ours until this process ends: a name in the kernel's abstract namespace tells that to the other
-tests, those in C too (tests/conformance/etcd_members.c)."""
+The ports lie below the ephemeral range, so the kernel does not assign them to other sockets. An abstract Unix socket
+locks each port until this process exits. The C tests use the same locks (tests/conformance/etcd_members.c)."""
 
 import random
 import socket
 
-FIRST, LAST = 10240, 32767  # Linux gives 32768 and above
+FIRST, LAST = 10240, 32767  # The ephemeral range of Linux starts at 32768.
 
 _held = []
 
 
 def free_port():
-    """One of 127.0.0.1, free for TCP and UDP."""
+    """Reserves and returns a port that is free for TCP and UDP on 127.0.0.1."""
     while True:
         port = random.randint(FIRST, LAST)
         name = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)

@@ -1,4 +1,4 @@
-"""A bare connection to the protocol: bytes out, RESP values in, for what no client library would send or wait for."""
+"""A minimal RESP client, for tests that need more control over the connection than a Redis library offers."""
 
 import socket
 import time
@@ -7,7 +7,7 @@ from waiting import TIMEOUT_S
 
 
 class Error(str):
-    """An error reply; its text, the code first."""
+    """The text of an error reply, starting with the error code."""
 
 
 class Push(list):
@@ -19,7 +19,7 @@ class Closed(Exception):
 
 
 def encode(*words):
-    """One request as an array of words."""
+    """Encodes a command as a RESP array of bulk strings."""
     out = [b"*%d\r\n" % len(words)]
     for word in words:
         data = word if isinstance(word, bytes) else str(word).encode()
@@ -28,7 +28,7 @@ def encode(*words):
 
 
 class RespClient:
-    """Over TCP to (host, port), or a Unix socket path. A context manager."""
+    """A connection to a TCP (host, port) or a Unix socket path. A context manager."""
 
     def __init__(self, address, timeout=TIMEOUT_S, receive_buffer=None):
         family = socket.AF_UNIX if isinstance(address, str) else socket.AF_INET6 \
@@ -50,7 +50,7 @@ class RespClient:
     def close(self):
         self.socket.close()
 
-    # ── out ──
+    # ── sending ──
 
     def send_raw(self, data):
         self.socket.sendall(data)
@@ -63,11 +63,11 @@ class RespClient:
         return self.read()
 
     def line(self, text):
-        """An inline request."""
+        """Sends an inline command and returns the reply."""
         self.send_raw(text.encode() + b"\r\n")
         return self.read()
 
-    # ── in ──
+    # ── receiving ──
 
     def _fill(self):
         try:
@@ -96,7 +96,7 @@ class RespClient:
         return data
 
     def read(self):
-        """The next value; bulk strings as str."""
+        """Reads the next RESP value. Bulk strings are decoded to str."""
         line = self._line()
         kind, rest = line[:1], line[1:].decode()
         if kind == b"+":
@@ -118,7 +118,7 @@ class RespClient:
         raise AssertionError(f"not RESP: {line!r}")
 
     def is_closed(self, deadline=TIMEOUT_S):
-        """True when the server closes within `deadline`; what it still says is dropped."""
+        """Returns whether the server closes the connection within `deadline` seconds. Discards any data received."""
         end = time.monotonic() + deadline
         try:
             while time.monotonic() < end:

@@ -1,5 +1,4 @@
-"""A real rollcalld for one test: its own folder, free ports, a ready signal in place of a sleep, and an end that is
-checked."""
+"""Runs rollcalld for one test, in a temporary directory and on free ports, and checks that it exits cleanly."""
 
 import json
 import os
@@ -15,7 +14,7 @@ import redis
 from dns_client import DnsClient, split_address
 from waiting import TIMEOUT_S, send_signal, wait_until
 
-LEASE_S = 3600  # where a test gives none: nothing ends because the machine is busy
+LEASE_S = 3600  # The default lease is long, so that instances do not expire on a slow machine.
 SANITIZER_MARKS = ("AddressSanitizer", "LeakSanitizer", "ThreadSanitizer", "runtime error:")
 
 
@@ -28,11 +27,17 @@ class Server:
 
     def __init__(self, *args, config=None, options=None, files=None, dev=True, dns="127.0.0.1:0",
                  registry="127.0.0.1:0", http="127.0.0.1:0", env=None, domain="service.local", through=()):
-        """`args`: more command line arguments. `config`: text of a configuration file. `options`: {"dns.ttl": 3, ...}.
-        `files`: {name: text} to write into the folder first; "{folder}" in the text of options and config is that
-        folder. `dns`, `registry`, `http`: listen values, commas allowed. The protocol also listens on
-        unix:FOLDER/rollcall.sock. None leaves one of these, or an option, to the configuration. `through`: a command
-        that runs the one which follows it. Call start()."""
+        """Prepares the command line. Nothing runs until start() is called.
+
+            args                 additional command line arguments
+            config               contents of the configuration file
+            options              overrides, such as {"dns.ttl": 3}
+            files                {name: contents} to create in the server's directory
+            dns, registry, http  comma-separated listen addresses
+            through              a wrapper command that executes the server
+
+        "{folder}" in `options` and `config` expands to the server's directory. The registry also listens on
+        rollcall.sock there. A listen address or option that is None is omitted from the command line."""
         self.program = os.environ["ROLLCALLD"]
         self.client = os.environ.get("ROLLCALL")
         self.folder = tempfile.mkdtemp(prefix="rollcall-test-")
@@ -48,13 +53,13 @@ class Server:
             self.write(name, text)
         if config is not None:
             self.write("rollcalld.conf", config.replace("{folder}", self.folder))
-        # a call that src/sys/sandbox.c does not know ends the server, and its log names it
+        # In strict mode, a system call that src/sys/sandbox.c does not allow is logged and terminates the server.
         wanted = {"server.sandbox": "strict",
                   "registry.lease_default": f"{LEASE_S}s"}
         if not dev:
             wanted["server.state_dir"] = self.folder
         if not dev and os.geteuid() == 0:
-            wanted["server.user"] = "root"  # whatever users this machine has
+            wanted["server.user"] = "root"  # The default user may not exist on this machine.
         if dns is not None:
             wanted["dns.listen"] = dns
         if registry is not None:
@@ -70,14 +75,14 @@ class Server:
                 self.command += ["-o", f"{key}={value}".replace("{folder}", self.folder)]
         self.command += [str(a) for a in args]
 
-    # ── life ──
+    # ── lifecycle ──
 
     def start(self):
         self.launch()
         return self.wait_ready()
 
     def launch(self, *args):
-        """The process alone: a node of a cluster may wait for etcd before it is ready."""
+        """Starts the process without waiting for readiness, which on a cluster node depends on etcd."""
         self._close_ready()
         self._ready_fd, write_end = os.pipe()
         try:
@@ -108,7 +113,7 @@ class Server:
 
     def _ready_line(self, fd):
         line, end = b"", time.monotonic() + TIMEOUT_S
-        poll = select.poll()  # select() knows no descriptor above 1023
+        poll = select.poll()  # select() does not support descriptors above 1023.
         poll.register(fd, select.POLLIN)
         while not line.endswith(b"\n"):
             readable = poll.poll(1000 * max(0, end - time.monotonic()))
@@ -128,13 +133,13 @@ class Server:
         return self.process is not None and self.process.poll() is None
 
     def kill(self):
-        """kill -9: what a crash looks like to the others."""
+        """Simulates a crash with SIGKILL."""
         self.expected_status = -signal.SIGKILL
         self.signal(signal.SIGKILL)
         self.process.wait(TIMEOUT_S)
 
     def stop(self):
-        """SIGTERM, and the end must be clean: status 0, no sanitizer report. Repeating it is harmless."""
+        """Sends SIGTERM and checks the exit status and the absence of sanitizer reports. Idempotent."""
         self._close_ready()
         if self.process is None:
             return
@@ -163,8 +168,8 @@ class Server:
         return self.start()
 
     def replace(self, *args):
-        """Another process takes the place of this one, whose end must be clean. If it cannot, a ServerError says why,
-        and all is as before. The addresses must have ports (ports.py)."""
+        """Performs a graceful upgrade with --replace and checks that the old process exits cleanly. If the new process
+        fails, raises ServerError and keeps the old one. Requires fixed ports (ports.py)."""
         old = self.process
         self.launch("--replace", *args)
         try:
@@ -201,7 +206,7 @@ class Server:
             return f.read()
 
     def wait_log(self, text, count=1, deadline=TIMEOUT_S):
-        """Waits until `text` stands in at least `count` lines of the log; returns those lines."""
+        """Waits until at least `count` log lines contain `text`, and returns them."""
         def lines():
             found = [line for line in self.log().splitlines() if text in line]
             return found if len(found) >= count else None
@@ -233,7 +238,7 @@ class Server:
                            **{"decode_responses": True, "socket_timeout": TIMEOUT_S, **kw})
 
     def call(self, *args):
-        """One command of the protocol, for example call("REGISTER", "web", "10.0.0.1", 80). Errors are exceptions."""
+        """Runs a registry command, such as call("REGISTER", "web", "10.0.0.1", 80). Raises on an error reply."""
         if self._redis is None:
             self._redis = self.redis()
         return self._redis.execute_command(*args)
@@ -242,7 +247,7 @@ class Server:
         return self._program(["redis-cli", "-h", self.registry_host, "-p", str(self.registry_port)], args, check, stdin)
 
     def cli(self, *args, check=True, stdin=None, env=None):
-        """The `rollcall` client; a CompletedProcess with returncode, stdout and stderr."""
+        """Runs the `rollcall` client against this server and returns the CompletedProcess."""
         done = subprocess.run([self.client, "-s", f"{self.registry_host}:{self.registry_port}", *map(str, args)],
                               input=stdin, capture_output=True, text=True, timeout=TIMEOUT_S,
                               env={**os.environ, **(env or {})})

@@ -1,11 +1,10 @@
-"""Clients that notice everything: each question is counted until its answer is there, each registration until it is
-found.
+"""Generates continuous DNS and registration load, and detects every lost query or failed request.
 
-They run while something happens to the server, in a process of their own, so that they are quick:
+The clients run in a separate process, so that the test does not slow them down.
 
-    with SteadyLoad(server) as load:
+    with SteadyLoad(server, name) as load:
         server.replace()
-        load.more(2000)          # answers from now on
+        load.more(2000)          # waits for 2000 more responses
     load.questions, load.lost, load.acknowledged, load.errors
 """
 
@@ -27,7 +26,7 @@ CLIENTS = 4
 
 
 class UdpQueries:
-    """Over UDP, from many ports, each with one question on its way that is never asked again."""
+    """Keeps one UDP query in flight on each of many sockets, without retries."""
 
     def __init__(self, address, name, answered, stop):
         self.address, self.answered, self.stop = split_address(address), answered, stop
@@ -45,14 +44,14 @@ class UdpQueries:
     def receive(self, s):
         answer = s.recv(4096)
         if int.from_bytes(answer[:2], "big") == self.waiting[s][0]:
-            self.wrong += answer[3] & 15 != 0 or answer[7] == 0  # an error, or nobody
+            self.wrong += answer[3] & 15 != 0 or answer[7] == 0  # an error rcode or an empty answer section
             del self.waiting[s]
             self.answered.value += 1
             if not self.stop.is_set():
                 self.ask(s)
 
     def run(self):
-        """How many were never answered, and how many with nobody."""
+        """Runs until stopped. Returns the number of lost queries and the number of error or empty responses."""
         for _ in range(SOCKETS):
             s = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
             s.connect(self.address)
@@ -65,7 +64,7 @@ class UdpQueries:
 
 
 class TcpQueries(threading.Thread):
-    """Over TCP, each question on a connection of its own, as dig and glibc have it. It is never asked again either."""
+    """Sends each query on a new TCP connection, as dig and glibc do, without retries."""
 
     def __init__(self, address, name, stop):
         super().__init__()
@@ -92,8 +91,7 @@ class TcpQueries(threading.Thread):
 
 
 class Registrations(threading.Thread):
-    """One client that registers, renews what it has, and connects again when it has to. A request without an answer is
-    repeated."""
+    """Registers and renews instances. If the connection closes, reconnects and retries the request."""
 
     def __init__(self, address, number, stop):
         super().__init__()
@@ -145,8 +143,13 @@ def work(pipe, stop, answered, dns_address, registry, name):
 
 
 class SteadyLoad:
-    """After its end: `questions` over UDP that were answered, `lost` ones, `wrong` answers; `calls` over TCP,
-    `lost_calls`; `acknowledged` {service: ids}, `errors` that were replied, `connections` that were needed for it."""
+    """A context manager that runs the load. On exit, it sets these attributes:
+
+        questions, lost, wrong  UDP queries that were answered, lost, and answered incorrectly
+        calls, lost_calls       the number of answered TCP queries, and the errors of the others
+        acknowledged            the registered instances, as {service: ids}
+
+    `errors` lists the registry's error replies, and `connections` counts the connections made to it."""
 
     def __init__(self, server, name):
         self.answered, self.stop = multiprocessing.Value("Q", 0), multiprocessing.Event()
@@ -162,7 +165,7 @@ class SteadyLoad:
         return self
 
     def more(self, n):
-        """Waits for so many more answers."""
+        """Waits for `n` more UDP responses."""
         until = self.answered.value + n
         wait_until(lambda: self.answered.value >= until, what=f"{n} more answers")
 

@@ -1,11 +1,9 @@
-"""One thread of a program held still while the others go on: what a debugger, or a page on a slow disk, does to it.
+"""Suspends one thread of a process while the others keep running, as a debugger or a slow page fault would.
 
     with StoppedThread(tid) as t:
-        t.to_next_call()    # runs until it enters or leaves its next system call; then it stands still again
+        t.to_next_call()    # runs to the next system call entry or exit
 
-Needs the right to trace (ptrace), which the parent of a program has unless the system forbids it:
-`StoppedThread.why_not()`.
-"""
+Requires ptrace permission, which a parent process normally has; see StoppedThread.skip_reason()."""
 
 import ctypes
 import os
@@ -29,7 +27,7 @@ def _ptrace(request, tid):
 
 
 def threads(pid, name):
-    """The threads of a program that have that name."""
+    """Returns the IDs of the threads of process `pid` that are called `name`."""
     found = []
     for tid in os.listdir(f"/proc/{pid}/task"):
         with open(f"/proc/{pid}/task/{tid}/comm", encoding="utf-8") as f:
@@ -45,7 +43,7 @@ class StoppedThread:
 
     @staticmethod
     def skip_reason(pid):
-        """None if threads of `pid` can be held still, or why not."""
+        """Returns None if the threads of `pid` can be traced, otherwise the reason."""
         try:
             with StoppedThread(pid):
                 return None
@@ -63,13 +61,13 @@ class StoppedThread:
         self.release()
 
     def release(self):
-        """It goes on as if nothing had been. Repeating it is harmless."""
+        """Resumes the thread. Idempotent."""
         if self.is_held:
             _ptrace(PTRACE_DETACH, self.tid)
         self.is_held = False
 
     def to_next_call(self, deadline=5.0):
-        """False: it came to none in time; then it has been stopped where it was."""
+        """Runs the thread to its next system call entry or exit. On a timeout, suspends it and returns False."""
         _ptrace(PTRACE_SYSCALL, self.tid)
         if self._wait(time.monotonic() + deadline):
             return True

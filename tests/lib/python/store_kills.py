@@ -1,13 +1,13 @@
-"""kill -9 of a server that takes writes, again and again on one file; the ledger says after each what must be there.
+"""Tests durability by repeatedly killing a server under write load and comparing its database with a ledger.
 
-    kills = Kills(folder, rng)
+    kills = Kills(rng)
     for n in range(20):
         kills.round()
     kills.close()
-    assert not kills.ledger.complaints
+    assert not kills.ledger.violations
 
-A round: the server starts on the file that the last one left, everything is read back and judged, writes are sent for a
-random time, and the server is killed; now and then already while it starts."""
+Each round starts the server on the existing database, verifies all instances, writes for a random time and sends
+SIGKILL. Some rounds also kill the server during startup."""
 
 import errno
 import itertools
@@ -27,10 +27,10 @@ from fault_disk import SHORT, FaultDisk
 from resp_client import RespClient
 
 SERVICES, PER_SERVICE = 100, 20
-ONE_IN_STARTS = 10     # rounds whose server is first killed while it starts
-ONE_IN_CHECKS = 5      # rounds after which SQLite looks at the file itself
+ONE_IN_STARTS = 10     # One round in this many also kills the server during startup.
+ONE_IN_CHECKS = 5      # One round in this many runs SQLite's integrity check.
 STARTING_S = 0.06
-KILL_DELAY_S = 0.01         # from the last requests to the kill, at most: they are in all stages of being written
+KILL_DELAY_S = 0.01         # maximum delay from the last requests to the kill, so that it hits writes at every stage
 
 
 def all_keys():
@@ -39,8 +39,8 @@ def all_keys():
 
 class Kills:
     def __init__(self, rng=random, rate=3000, seconds=(0.2, 1.2), disk=None, server=None, inject=None, env=None):
-        """`disk`: a FaultDisk, of a server that was made with its environment; `steer(disk, rng)` is called all the
-        time that writes are sent. Power is cut in place of a kill if the disk keeps what was synced."""
+        """`disk` is the FaultDisk of `server`. `inject(disk, rng)` is called periodically during writes. If the disk
+        has `keeps_synced` set, each kill also simulates a power failure."""
         self.rng, self.rate, self.seconds, self.disk, self.inject = rng, rate, seconds, disk, inject
         self.server = server or new_server(env=env)
         self.path = self.server.path("registry.db")
@@ -61,7 +61,7 @@ class Kills:
         self._after_kill()
 
     def final_check(self):
-        """Start once more, judge, and stop as one should; then the same again."""
+        """Starts, verifies and cleanly stops the server twice, then checks the integrity of the database."""
         for _ in range(2):
             self.start()
             self.read_back()
@@ -73,7 +73,7 @@ class Kills:
             self.server.kill()
         self.server.clean()
 
-    # ── parts of a round ──
+    # ── steps of a round ──
 
     def start(self):
         if self.disk is not None:
@@ -84,7 +84,7 @@ class Kills:
         self.starts.append(time.monotonic() - begin)
 
     def read_back(self, only=""):
-        """Reads everything back, or the services whose names begin with `only`."""
+        """Verifies the services whose names begin with `only` against the ledger."""
         with RespClient((self.server.registry_host, self.server.registry_port)) as client:
             info = dict(line.split(":", 1) for line in client.call("INFO").splitlines() if ":" in line)
             self.ledger.revision_seen(int(info["revision"]))
@@ -118,7 +118,7 @@ class Kills:
             self._integrity(self.path)
 
     def _kill_while_starting(self):
-        """At some moment between exec and the first question."""
+        """Kills the server at a random moment during startup."""
         if self.disk is not None:
             self.disk.heal()
         with open(self.server.stderr_path, "ab") as log:
@@ -132,7 +132,8 @@ class Kills:
             self.kills += 1
 
     def _integrity(self, path):
-        """Of a copy: who opens the file itself would mend it before the server can."""
+        """Checks a copy of the database. Opening the original would run the crash recovery that the server must
+        perform."""
         copy = self.server.path("copy.db")
         for part in ("", "-wal"):
             if os.path.exists(copy + part):
@@ -149,10 +150,10 @@ class Kills:
             self.ledger.violated(f"integrity_check: {result}")
         self.checks += 1
 
-    # ── what was seen ──
+    # ── results ──
 
     def summary(self):
-        """{what: figure}"""
+        """Returns the statistics of the run as {label: value}."""
         return {"kills": self.kills, **self.ledger.counts,
                 "writes answered per second": round(self.answered / max(self.busy_s, 1e-9)),
                 "start until ready, median, ms": round(statistics.median(self.starts) * 1000, 1),
@@ -165,7 +166,7 @@ FAULTS = (("write", errno.EIO), ("write", errno.ENOSPC), ("write", SHORT), ("syn
 
 
 def inject(disk, rng):
-    """Faults that come and go: about half of the time there is one."""
+    """Enables and clears disk faults at random, so that a fault is active about half of the time."""
     roll = rng.random()
     if roll < 0.15:
         disk.fail(*rng.choice(FAULTS), share=rng.choice((0.02, 0.3, 1.0)), skip=rng.randrange(20))
@@ -174,12 +175,12 @@ def inject(disk, rng):
 
 
 def slow_down(disk, rng):
-    """Syncs that take their time, so that there is something between a write and its sync when the power fails."""
+    """Delays syncs, so that a power failure is likely to hit unsynced data."""
     disk.slow("sync", rng.uniform(0, 0.02))
 
 
 def new_server(env=None, options=None, store="sqlite"):
-    """Not started. Its file is registry.db in its folder."""
+    """Returns an unstarted server whose database is registry.db in its directory."""
     path = {"store.path": "{folder}/registry.db"} if store == "sqlite" else {}
     return rollcall_server.Server(env=env,
                                   options={"store.type": store, "server.workers": 1, "server.log_level": "warn",
@@ -187,7 +188,7 @@ def new_server(env=None, options=None, store="sqlite"):
 
 
 def faulty_server(seed, keeps_synced=False, options=None):
-    """(server, disk): a server on such a disk."""
+    """Returns an unstarted server and the FaultDisk that injects faults into its database."""
     server = new_server(options=options)
     disk = FaultDisk(server.path("registry.db"), server.folder, seed, keeps_synced)
     server.env = disk.env()

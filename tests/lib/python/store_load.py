@@ -1,7 +1,7 @@
-"""Writes by several connections, some of them pipelined, each answer noted in a ledger.
+"""Generates writes on several connections, some of them pipelined, and records each reply in a ledger.
 
-Every instance belongs to one connection, so that its ops have an order. A description is made from its version alone,
-in every part of it: what is found after a crash is one of those that were sent, or a mixture."""
+Each instance uses one connection, so its operations are ordered. Every field of an instance is derived from a version
+number, which makes a torn write detectable after a crash."""
 
 import random
 import selectors
@@ -17,7 +17,7 @@ SEND_SIZE = 1 << 18
 
 
 def description(version):
-    """REGISTER's words behind service, and what LIST shows for them."""
+    """Returns the REGISTER arguments that follow the service name, and the fields that LIST should report."""
     address = f"10.{version % 200}.{version // 200 % 200}.{version % 251}"
     port, weight = 1024 + version % 60000, 1 + version % 65535
     filler = (f"{version:x}." * 40)[:version * 7 % 200]
@@ -40,7 +40,7 @@ def request(key, op):
 
 
 def state_of(item):
-    """A row of LIST as a state of the ledger; a text if it is half of one thing and half of another."""
+    """Converts a LIST row to a ledger state. Returns an error string if its fields do not match its version."""
     item = dict(item, meta=pairs(item["meta"]))
     try:
         version = int(item["meta"]["v"])
@@ -69,7 +69,7 @@ class Connection:
         self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         self.socket.setblocking(False)
         self.keys, self.window = keys, window
-        self.waiting = []  # (key, op) in order of the requests; from `head` on not answered
+        self.waiting = []  # (key, op) in request order; entries from `head` onwards await a reply
         self.head = 0
         self.out, self.buffer = bytearray(), bytearray()
 
@@ -93,7 +93,7 @@ class Connection:
 
 
 class Load:
-    """All connections to one life of the server."""
+    """The write load on one server process."""
 
     def __init__(self, book, address, keys, rng=random, plain=12, pipelined=4, window=32, next_version=None):
         self.ledger, self.rng = book, rng
@@ -104,7 +104,7 @@ class Load:
         for c in self.connections:
             self.selector.register(c.socket, selectors.EVENT_READ, c)
         self.sent = self.answered = 0
-        self.errors = {}  # first word and text of errors that are no refusals
+        self.errors = {}  # counts of error replies other than -UNAVAILABLE, by message
 
     # ── requests ──
 
@@ -126,7 +126,7 @@ class Load:
             room -= 1
         c.flush()
 
-    # ── answers ──
+    # ── replies ──
 
     def _answer(self, c, value):
         key, op = c.next()
@@ -144,7 +144,7 @@ class Load:
             self.ledger.refused(key)
 
     def _read(self, c):
-        """False: the connection is over."""
+        """Processes the available replies. Returns False if the connection is closed."""
         try:
             data = c.socket.recv(1 << 18)
         except BlockingIOError:
@@ -162,7 +162,7 @@ class Load:
     # ── runs ──
 
     def run(self, seconds, rate, tick=None, tick_s=0.02):
-        """Writes at `rate` a second for that long; `tick()` now and then. A connection that ends early is an error."""
+        """Sends `rate` writes per second and calls `tick` every `tick_s`. Fails if the server closes a connection."""
         begin = now = time.monotonic()
         first, next_tick = self.sent, begin + tick_s
         while now - begin < seconds:
@@ -183,7 +183,7 @@ class Load:
                 next_tick = now + tick_s
 
     def finish(self, deadline=30.0):
-        """Until everything is answered."""
+        """Waits for the replies to all pending requests."""
         end = time.monotonic() + deadline
         while any(c.open() for c in self.connections):
             if time.monotonic() > end:
@@ -196,12 +196,12 @@ class Load:
                     raise AssertionError("the server closed a connection")
 
     def fill_windows(self):
-        """As many requests on their way as there may be."""
+        """Sends requests until the pipeline of every connection is full."""
         for c in self.connections:
             self._fill(c, c.window)
 
     def drain_replies(self):
-        """After a kill: what the server said before it."""
+        """Reads the replies that the server sent before it was killed."""
         for c in self.connections:
             c.socket.settimeout(10)
             while self._read(c):
@@ -214,7 +214,7 @@ class Load:
 
 
 def parse(data, at):
-    """(value, where it ends), or None if it is not whole. Errors and bulk strings are str."""
+    """Parses one RESP value and returns (value, end offset), or None if incomplete. Errors and bulk strings are str."""
     end = data.find(b"\r\n", at)
     if end < 0:
         return None

@@ -1,5 +1,5 @@
-"""Programs that some tests need and that the machine may lack: installed ones, or packages that were unpacked under
-ROLLCALL_TEST_TOOLS (contrib/packages.sh), because to install them would start servers."""
+"""Locates optional third-party programs. They are either installed or unpacked under ROLLCALL_TEST_TOOLS by
+contrib/packages.sh, which avoids starting their system services."""
 
 import glob
 import os
@@ -12,14 +12,14 @@ PATHS = ("/usr/bin", "/usr/sbin", "/sbin", "/usr/local/bin", "/usr/local/sbin", 
 
 
 def find(name):
-    """Where it is; None: nowhere."""
+    """Returns the path of the program, or None if it is missing."""
     root = os.environ.get("ROLLCALL_TEST_TOOLS", "")
     unpacked = [root + p for p in PATHS] if root else []
     return shutil.which(name, path=os.pathsep.join([*unpacked, *PATHS]))
 
 
 class Tool:
-    """Skips the test where the program is missing."""
+    """An external program. The constructor skips the test if the program is missing."""
 
     def __init__(self, name):
         root = os.environ.get("ROLLCALL_TEST_TOOLS", "")

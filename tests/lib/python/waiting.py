@@ -1,19 +1,16 @@
-"""Waiting for something to become true, never for a fixed time."""
+"""Polling helpers that tests use instead of fixed sleeps."""
 
 import os
 import signal
 import time
 
-TIMEOUT_S = 100.0  # costs nothing on a good day; on a bad one ten others have the machine
+TIMEOUT_S = 100.0  # A generous timeout tolerates a loaded machine and does not slow down passing tests.
 
 
 def wait_until(condition, deadline=TIMEOUT_S, what=None):
-    """Calls `condition` until it returns something true, and returns that. Fails after `deadline` seconds.
+    """Polls `condition` and returns its first true result. Fails after `deadline` seconds.
 
-    A sleep that is "long enough" makes a test slow on a good day and wrong on a bad one; a condition with a generous
-    deadline is neither. Exceptions of the condition are not swallowed: a broken condition must not look like a slow
-    server.
-    """
+    Exceptions propagate, so that a broken condition is not mistaken for a slow server."""
     end = time.monotonic() + deadline
     while True:
         value = condition()
@@ -26,8 +23,8 @@ def wait_until(condition, deadline=TIMEOUT_S, what=None):
 
 
 def sometimes(attempt, attempts=10, what=None):
-    """Repeats `attempt` until it returns something true, and returns that. For what has its bound in time: a machine
-    that is busy with other things may spoil an attempt, but what is broken fails them all."""
+    """Retries `attempt` and returns its first true result. Use it for timing assertions: machine load can fail one
+    attempt, but a real defect fails all of them."""
     for _ in range(attempts):
         if value := attempt():
             return value
@@ -35,7 +32,7 @@ def sometimes(attempt, attempts=10, what=None):
 
 
 def lasts(condition, seconds):
-    """Whether `condition` stays true for that long. For `sometimes`, where a busy machine may end it, too."""
+    """Returns whether `condition` stays true for `seconds`. Combine it with sometimes() if load can affect it."""
     end = time.monotonic() + seconds
     while time.monotonic() < end:
         if not condition():
@@ -45,14 +42,13 @@ def lasts(condition, seconds):
 
 
 def stays(condition, seconds, what=None):
-    """Fails as soon as `condition` is false within `seconds`: for "must not change meanwhile"."""
+    """Asserts that `condition` stays true for `seconds`."""
     if not lasts(condition, seconds):
         raise AssertionError(f"no longer true: {what or getattr(condition, '__name__', 'the condition')}")
 
 
 def send_signal(process, number):
-    """To a child. One that is told to stop has stopped afterwards: of many threads one takes the signal, and the others
-    go on until it has run."""
+    """Signals a child process. After SIGSTOP, waits until it has stopped, because its threads stop asynchronously."""
     process.send_signal(number)
     if number == signal.SIGSTOP:
         os.waitid(os.P_PID, process.pid, os.WSTOPPED | os.WNOWAIT)

@@ -1,8 +1,8 @@
-// A service as tutorials of etcd's client for Go write it: it knows nothing of rollcall.
+// A service that registers itself directly in etcd with the official Go client, independently of rollcall.
 //
-//	registrar ENDPOINT register KEY VALUE SECONDS   puts the key with a lease and keeps that alive until standard input ends
-//	registrar ENDPOINT discover PREFIX              prints "put KEY VALUE" and "delete KEY": what is there, then each change
-//	registrar ENDPOINT endpoints TARGET             likewise "add KEY ADDRESS" and "delete KEY", by etcd's own package for that
+//	registrar ENDPOINT register KEY VALUE SECONDS   puts the key and renews its lease until standard input closes
+//	registrar ENDPOINT discover PREFIX              prints "put KEY VALUE" and "delete KEY" for existing keys and changes
+//	registrar ENDPOINT endpoints TARGET             prints "add KEY ADDRESS" and "delete KEY", using naming/endpoints
 package main
 
 import (
