@@ -1,19 +1,18 @@
-"""System tests: the built rollcalld with real clients.
+"""Fixtures for the system tests, which run the built rollcalld with real clients.
 
-`server` makes servers; each test gets its own, on free ports, and its end is checked (status 0, no sanitizer report):
+`server` starts servers on free ports, and checks that they exit with status 0 and without a sanitizer report:
 
     def test_a_service_is_found(server):
         s = server(options={"dns.ttl": 3})
         s.call("REGISTER", "web", "10.0.0.1", 80)
         assert s.ask("web.service.local", "A") == ["10.0.0.1"]
 
-What a Server can do stands in tests/lib/python/rollcall_server.py. The programs come from the environment: ROLLCALLD
-and ROLLCALL, set by tests/system/run, which `make check` starts.
+See tests/lib/python/rollcall_server.py for the Server API. ROLLCALLD and ROLLCALL give the paths of the programs. They
+are set by tests/system/run, which `make check` calls.
 
-The directories mirror src; clients/ tests third-party programs against the whole server. A test module can import
-from its own directory, tests/lib/python and tests/lib/fakes, but never from another test module. Python identifies
-these modules by file name, so file names must be unique across the directories.
-"""
+The directories mirror src; clients/ tests third-party programs against the whole server. A test module can import from
+its own directory, tests/lib/python and tests/lib/fakes, but never from another test module. Python identifies these
+modules by file name, so file names must be unique across the directories."""
 
 import os
 import shutil
@@ -30,15 +29,15 @@ pytest.register_assert_rewrite("http_client", "store_kills", "upgrade")
 import cluster as real_cluster  # noqa: E402
 import rollcall_server  # noqa: E402
 
-TEST_SECONDS = 400  # a hung one; what is only slow has its limits in tests/lib/python/waiting.py
+TEST_SECONDS = 400  # catches hung tests; individual waits time out in tests/lib/python/waiting.py
 
 
 own_errors = []
 
 
 def pytest_configure(config):
-    # A shell starts what it puts in the background with SIGINT ignored, and programs inherit that: a signal that a test
-    # sends would then do nothing. With a handler here, programs start with the default.
+    # Shells ignore SIGINT in background jobs, and child processes inherit that. Installing a handler makes children
+    # start with the default action, so that tests can interrupt them.
     signal.signal(signal.SIGINT, signal.default_int_handler)
     config.addinivalue_line("markers", "seconds(n): the test may take n seconds; the longest tests start first")
     config.addinivalue_line("markers", "about_others: a page, a client of somebody else, a judge: what runs of ours "
@@ -54,8 +53,7 @@ def pytest_internalerror(excrepr):
 
 @pytest.hookimpl(trylast=True)
 def pytest_sessionfinish(session):
-    """When an exception of pytest's own, or of this file, ends one of several workers, the rest may end with status
-    0."""
+    """Fails the run after an internal error in a worker. pytest-xdist might otherwise exit with status 0."""
     if own_errors:
         session.exitstatus = pytest.ExitCode.INTERNAL_ERROR
 
@@ -66,14 +64,13 @@ def may_take(item):
 
 
 def shares_a_fixture(item):
-    """With others of its file."""
+    """Returns whether the test uses a module-scoped fixture."""
     return any(f.scope == "module" for fs in item._fixtureinfo.name2fixturedefs.values() for f in fs)
 
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_collection_modifyitems(items):
-    """Several tests run at once (tests/system/run): those that share a fixture one after the other, and who may take
-    longest begins first, so that nobody waits for it in the end."""
+    """In a parallel run, starts the longest tests first and keeps tests that share a fixture on one worker."""
     if "PYTEST_XDIST_WORKER" not in os.environ:
         return
     items.sort(key=lambda item: (-may_take(item), not shares_a_fixture(item)))
@@ -83,7 +80,7 @@ def pytest_collection_modifyitems(items):
 
 @pytest.hookimpl(hookwrapper=True)
 def pytest_runtest_protocol(item):
-    """A bound for each test, fixtures included: a hung server fails its test and nobody else's."""
+    """Applies a timeout to each test and its fixtures, so that a hung server fails only that test."""
     seconds = max(may_take(item), TEST_SECONDS)
 
     def over(_number, _frame):
@@ -127,8 +124,7 @@ def server_factory(node):
 
 @pytest.fixture
 def open_program(monkeypatch):
-    """For tests that start the server as another user, to whom the build folder may be closed. Ask for it before
-    `server`."""
+    """Copies rollcalld to a world-readable directory so that another user can run it. List it before `server`."""
     with tempfile.TemporaryDirectory(prefix="rollcall-bin-") as folder:
         os.chmod(folder, 0o755)
         monkeypatch.setenv("ROLLCALLD", shutil.copy(os.environ["ROLLCALLD"], folder))
@@ -137,19 +133,19 @@ def open_program(monkeypatch):
 
 @pytest.fixture
 def server(request):
-    """Makes servers for one test."""
+    """Starts servers for one test."""
     yield from server_factory(request.node)
 
 
 @pytest.fixture(scope="module")
 def module_server(request):
-    """Makes servers that all tests of a file share: for tests that only read."""
+    """Starts servers that are shared by the read-only tests of a module."""
     yield from server_factory(request.node)
 
 
 @pytest.fixture
 def cluster(request):
-    """Makes clusters of real nodes on a real etcd; see tests/lib/python/cluster.py."""
+    """Starts clusters on a real etcd; see tests/lib/python/cluster.py."""
     clusters = []
 
     def make(*args, **kw):
@@ -160,7 +156,7 @@ def cluster(request):
 
     yield make
     errors = [error for c in clusters for error in c.stop()]
-    request.node.rollcall_servers = []  # their logs go with them
+    request.node.rollcall_servers = []  # their logs are about to be deleted
     for c in clusters:
         c.clean()
     if errors:

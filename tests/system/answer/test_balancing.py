@@ -1,4 +1,4 @@
-"""Balancing through the socket: one worker is exact."""
+"""Load balancing, observed through DNS queries. With a single worker the distribution is exact."""
 
 from collections import Counter
 
@@ -58,7 +58,7 @@ def test_a_change_in_between_keeps_the_position(server):
     seen = Counter()
     for i in range(30):
         seen[s.ask("web.service.local")[0]] += 1
-        s.call("REGISTER", "web", "10.0.0.3", 80, "ID", "i3", "META", "n", i)  # a replacement on each turn
+        s.call("REGISTER", "web", "10.0.0.3", 80, "ID", "i3", "META", "n", i)  # update after each query
     assert set(seen.values()) == {10}
 
 
@@ -92,7 +92,7 @@ def test_on_empty(server, policy, expected):
     for i in (1, 2):
         s.call("REGISTER", "web", f"10.0.0.{i}", 80, "ID", f"i{i}", "CHECK", "ttl 1h")
         s.call("REPORT", "web", f"i{i}", "CRITICAL")
-    # With nxdomain the names i1.web and i2.web still exist, so web does (RFC 8020).
+    # The names i1.web and i2.web still exist, so web cannot be NXDOMAIN (RFC 8020).
     assert (s.dns.rcode("web.service.local"), len(s.ask("web.service.local"))) == expected
 
 

@@ -1,5 +1,4 @@
-"""Clients that the server does not know: who brings back a DNS cookie has the address that it says, others get only so
-many answers over UDP, and nobody from far away has names of others looked up here."""
+"""DNS cookies, response rate limiting (RRL), and access control for remote clients."""
 
 import contextlib
 import os
@@ -23,7 +22,7 @@ from waiting import wait_until
 
 NAME = "web.service.local"
 COOKIE = 10
-OURS = b"\1\2\3\4\5\6\7\10"  # the client's part
+OURS = b"\1\2\3\4\5\6\7\10"  # the client cookie
 OLD, NEW = "0123456789abcdef" * 2, "fedcba9876543210" * 2
 FAR, FAR_ROUTER = "198.51.100.7", "198.51.100.1/24"
 NOBODY = "192.0.2.0/24"
@@ -55,14 +54,14 @@ def with_cookie(cookie, name=NAME, **more):
 
 
 def given(s):
-    """What the server gives to a new client."""
+    """Returns the cookie that the server issues to a new client."""
     cookie = cookie_in(s.dns.exchange(with_cookie(OURS)))
     assert len(cookie) == 24 and cookie.startswith(OURS + b"\1\0\0\0")
     return cookie
 
 
 def is_good(s, cookie):
-    """Asked with a query that has no question, RFC 7873 section 5.4."""
+    """Validates a cookie using a query without a question section (RFC 7873 section 5.4)."""
     query = with_cookie(cookie)
     query.question = []
     answer = dns.message.from_wire(s.dns.send_udp(query.to_wire()))
@@ -86,7 +85,7 @@ def test_dig_and_kdig_get_cookies(server):
 def test_forwarded_answers_have_the_clients_cookie(server, tcp):
     with Upstream() as u:
         s = server(options={"forward.upstreams": u.address, **ONCE})
-        for _ in range(2):  # the second one is kept
+        for _ in range(2):  # the second response comes from the cache
             answer = s.dns.exchange(with_cookie(OURS, "www.example.org"), tcp=tcp)
             assert len(answer.answer) == 1 and is_good(s, cookie_in(answer))
         assert len(u.queries) == 1
@@ -98,7 +97,7 @@ def test_a_secret_of_its_own(server):
 
 
 def test_a_shared_secret_and_another_one_after_it(server, tmp_path):
-    """In the steps that the manual has. At each of them, both servers know the clients of each other."""
+    """Follows the procedure in the manual. At every step, each server accepts the other's cookies."""
     files = [tmp_path / "one", tmp_path / "other"]
     for file in files:
         file.write_text(OLD)
@@ -117,7 +116,7 @@ def test_a_shared_secret_and_another_one_after_it(server, tmp_path):
 
 
 def test_knot_knows_our_clients_and_we_know_its(server, tmp_path):
-    """Who shares the secret need not be rollcalld: RFC 9018."""
+    """Different implementations can share a secret (RFC 9018)."""
     tool, port, secret = Tool("knotd"), free_port(), tmp_path / "cookies"
     secret.write_text(OLD)
     secret.chmod(0o600)
@@ -135,11 +134,11 @@ def test_knot_knows_our_clients_and_we_know_its(server, tmp_path):
         process.wait()
 
 
-# ── so many answers ──
+# ── response rate limiting ──
 
 @pytest.fixture
 def strict(server):
-    """One answer a second for whoever is unknown, and that is everybody."""
+    """A server that limits unverified clients, including local ones, to one response per second."""
     s = server(options={"dns.rate_limit": 1, "dns.rate_limit_except": NOBODY, "server.workers": 1})
     s.call("REGISTER", "web", "10.0.0.1", 80)
     return s
@@ -147,7 +146,7 @@ def strict(server):
 
 @contextlib.contextmanager
 def flood(s):
-    """Somebody else in the same network, or in its name, asks without end; inside, this one is limited already."""
+    """Floods the server from the test's own network. Yields once rate limiting has started."""
     def send():
         with s.dns.udp_socket() as sender:
             while not is_over.wait(0.002):
@@ -173,8 +172,8 @@ def test_a_flood_gets_few_and_short_answers(strict):
 
 
 def test_dig_gets_its_answer_during_a_flood(strict):
-    """Without a cookie by TCP, with one by UDP as soon as it has it. Who comes first in a new second sees neither, so
-    they try until they do."""
+    """dig retries over TCP without a cookie, and over UDP with one. The first query in each second is not limited, so
+    the test repeats until it sees a retry."""
     def asks(*options):
         out = strict.dns.dig(NAME, *options)
         assert "\t10.0.0.1\n" in out
@@ -207,12 +206,12 @@ def test_neighbours_are_not_limited(server):
     assert all(s.ask(NAME) == ["10.0.0.1"] for _ in range(100)) and counter(s, "rate_limited") == 0
 
 
-# ── who comes from far away ──
+# ── remote clients ──
 
 @pytest.mark.skipif(hosts.skip_reason() is not None or os.geteuid() != 0, reason=hosts.skip_reason() or "needs root")
 def test_an_open_resolver_is_not_found_here(server):
-    """A probe from an address beyond the server's networks, in namespaces: with the default options names of others are
-    refused, with [dns] allow everything is."""
+    """By default, a client outside the server's networks is refused for out-of-zone names. With [dns] allow it is
+    refused for all names."""
     here, there = near = hosts.Hosts(2)
     there.run("ip", "address", "add", f"{FAR}/32", "dev", "eth0")
     here.run("ip", "route", "add", FAR, "via", there.address)
@@ -235,7 +234,7 @@ def test_an_open_resolver_is_not_found_here(server):
                 assert "status: REFUSED" in probe and "EDE: 18 (Prohibited)" in probe
             assert len(u.queries) == 2
             here.run("ip", "address", "add", FAR_ROUTER, "dev", "eth0")
-            with there:  # its network is one of the server's now
+            with there:  # the client is now in a directly connected network
                 wait_until(lambda: ADDRESS in servers[0].dns.dig("-b", FAR, "www.example.org"),
                            what="it is no stranger any more")
     finally:

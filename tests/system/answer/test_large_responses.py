@@ -1,4 +1,4 @@
-"""Sets that are larger than what early software could think of: thousands of instances over TCP."""
+"""Very large RRsets: thousands of instances over TCP."""
 
 import socket
 
@@ -9,7 +9,7 @@ from waiting import TIMEOUT_S
 
 
 def register(s, service, count):
-    """Inline commands, all at once: python3-redis would take seconds for thousands."""
+    """Registers with pipelined inline commands, because python3-redis would take seconds."""
     lines = (f"REGISTER {service} 10.{i >> 16}.{i >> 8 & 255}.{i & 255} {8000 + i % 1000} ID i{i} TTL 1h\r\n"
              for i in range(count))
     with socket.create_connection((s.registry_host, s.registry_port), TIMEOUT_S) as c:

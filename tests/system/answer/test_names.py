@@ -1,4 +1,4 @@
-"""Names: what is asked, what is answered. One server for the module: nothing here depends on time."""
+"""Responses for each kind of name. The tests share one server because none depends on time."""
 
 import pytest
 from dns_client import additional, extended_error, flags, records
@@ -38,7 +38,7 @@ ANSWERS = [
     ("v2.user_service", "A", ["10.0.0.2"]),
     ("blue.user_service", "A", ["10.0.0.1"]),
     ("a.user_service", "TXT", ['"color=dark blue"', '"zone=eu"']),
-    ("x.nobody", "A", ["10.9.0.1"]),  # an SRV target does not dangle, whatever the state
+    ("x.nobody", "A", ["10.9.0.1"]),  # an SRV target resolves in every state
 ]
 
 
@@ -46,7 +46,7 @@ ANSWERS = [
 @pytest.mark.parametrize("domain", [D, "svc.internal"])
 def test_addresses(world, name, rdtype, expected, domain):
     got = name_ask(world, f"{name}.{domain}", rdtype)
-    if rdtype == "TXT":  # one record, its strings in no promised order
+    if rdtype == "TXT":  # a single record; the order of its strings is unspecified
         got = sorted(f'"{part}"' for part in got[0].strip('"').split('" "'))
     assert got == expected
 

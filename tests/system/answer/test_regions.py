@@ -1,5 +1,5 @@
-"""Clients of several regions, each with an address of loopback: at home, behind a resolver, without a home any more,
-after a reload."""
+"""Region-aware responses: local instances, EDNS Client Subnet, spillover and reload. Each client uses a different
+loopback address."""
 
 import json
 import re
@@ -51,7 +51,7 @@ def test_clients_get_instances_of_their_region(world):
 def test_a_resolver_asks_for_its_clients(world):
     text = world.dns.dig("-b", RESOLVER, "web.service.local", "A", "+subnet=10.2.3.0/24")
     assert "CLIENT-SUBNET: 10.2.3.0/24/16" in text and "198.51.100.2" in text and "10.1.0.1" not in text
-    text = world.dns.dig("-b", EU, "web.service.local", "A", "+subnet=10.2.3.0/24")  # it is no resolver
+    text = world.dns.dig("-b", EU, "web.service.local", "A", "+subnet=10.2.3.0/24")  # not a trusted resolver
     assert "CLIENT-SUBNET" not in text and re.search(r"\sA\s+10\.1\.0\.1$", text, re.M)
 
 
@@ -73,8 +73,8 @@ def test_a_reload_moves_clients(world):
 
 
 def test_nodes_in_different_regions(cluster):
-    """The same private addresses everywhere: what a node registers is in its region, and its clients find that first,
-    by all ways."""
+    """An instance defaults to the region of the node that registered it. Both DNS and PICK prefer instances in the
+    node's region."""
     c = cluster(nodes=0)
     for i, region in enumerate(("eu", "us")):
         c.add(region, config=f"[region eu]\n[region us]\n[dns]\nregion = {region}\n")
@@ -84,7 +84,7 @@ def test_nodes_in_different_regions(cluster):
         wait_until(lambda n=node: len(n.call("LIST", "web")) == 2)
         assert node.ask("web.service.local", "A") == home
         assert [node.call("PICK", "web")[0] for _ in range(4)] == 4 * home
-    # its client goes on elsewhere
+    # The client re-registers through the other node.
     c[1].call("REGISTER", "web", "192.168.0.0", 80, "ADDR", "eu", "203.0.113.0", "TTL", "2m")
     assert c[1].ask("web.service.local", "A") == homes[1]
     c[0].call("DEREGISTER", "web", "192-168-0-0-80")

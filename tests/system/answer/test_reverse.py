@@ -1,5 +1,4 @@
-"""The names of addresses: what dig -x and the C library make of registered instances, and what becomes of all other
-addresses."""
+"""Reverse lookups of registered and unregistered addresses, with dig -x and the C library."""
 
 import json
 import os
@@ -37,7 +36,7 @@ def test_other_addresses_are_answered_as_ever(server):
         s = server(options={"forward.upstreams": u.address, **ONCE})
         private = s.query(ptr("10.0.0.5"), "PTR")
         assert private.rcode() == dns.rcode.NXDOMAIN and str(private.authority[0].name) == "10.in-addr.arpa."
-        assert private.authority[0].ttl <= 5  # an instance may come
+        assert private.authority[0].ttl <= 5  # short, because the address may be registered later
         assert s.query(ptr("198.18.0.5"), "A").answer and len(u.queries) == 1
         for address in "10.0.0.5", "198.18.0.5":
             s.call("REGISTER", "web", address, 80, "ID", "a")

@@ -1,4 +1,4 @@
-"""Static names of a zone file: all types, CNAME chains into services, and that a static name wins."""
+"""Static zone data: record types, CNAME chains to services, and precedence over registrations."""
 
 import pytest
 import redis

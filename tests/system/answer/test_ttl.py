@@ -1,4 +1,4 @@
-"""TTLs: an answer never outlives the lease that it depends on."""
+"""Record TTLs never exceed the remaining lease."""
 
 from waiting import sometimes, wait_until
 
@@ -30,7 +30,7 @@ def test_the_ttl_counts_down_and_a_renewal_lifts_it(server):
     s.call("REGISTER", "web", "10.0.0.1", 80, "ID", "a", "TTL", "50s")
 
     def is_lifted():
-        """a renewal lifts the TTL"""
+        """a renewal raises the TTL"""
         before = wait_until(lambda: (left := ttl_of(s, "web.service.local")) < 49 and left, what="the TTL counts down")
         s.call("RENEW", "web", "a")
         return ttl_of(s, "web.service.local") > before

@@ -1,4 +1,4 @@
-"""The `rollcall` client as a process that stays: register --keep, watch, run."""
+"""Runs long-lived `rollcall` commands (register --keep, watch, run) in the background."""
 
 import os
 import signal
@@ -9,8 +9,7 @@ from waiting import TIMEOUT_S, wait_until
 
 
 class CliProcess:
-    """A context manager; what is left at its end is killed. `registry` in place of the server's own address: any -s
-    value."""
+    """A context manager that kills the process on exit. `registry` overrides the value of -s."""
 
     def __init__(self, server, *args, registry=None, env=None):
         self.out = tempfile.NamedTemporaryFile("w+", prefix="rollcall-out-")
@@ -45,7 +44,7 @@ class CliProcess:
         return self.stdout().splitlines()
 
     def wait_line(self, text, count=1, deadline=TIMEOUT_S):
-        """Waits until `text` stands in `count` lines of the output; the last of them."""
+        """Waits until `count` output lines contain `text`, and returns the last of them."""
         def found():
             lines = [line for line in self.lines() if text in line]
             return lines[count - 1] if len(lines) >= count else None
@@ -58,7 +57,7 @@ class CliProcess:
         self.process.send_signal(number)
 
     def end(self, number=None, deadline=TIMEOUT_S):
-        """Waits for the end, after a signal if one is given; the exit status."""
+        """Optionally sends a signal, waits for the process to exit, and returns its exit status."""
         if number is not None:
             self.signal(number)
         return self.process.wait(deadline)

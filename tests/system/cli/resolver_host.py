@@ -1,8 +1,7 @@
-"""A host with a name server of its own kind, and what it needs around it: a rollcalld with one service, and a name
-server that knows the rest of the world but not that service.
+"""An isolated host with a choice of local resolvers, a rollcalld with one service, and an upstream for public names.
 
-Name servers are started as Debian starts them, but for their own folder; `includes` is the file that an administrator
-adds."""
+The resolvers run as on Debian, but in a temporary directory. `includes` is the configuration that an administrator
+would add."""
 
 import json
 import os
@@ -16,7 +15,7 @@ from upstream import ADDRESS, Upstream, found
 from waiting import wait_until
 
 SERVICE, SERVICE_ADDRESS, OUTSIDE = "web.service.local", "10.77.0.99", "www.example.org"
-WORLD = "10.78.0.1"  # the name server of everybody else
+WORLD = "10.78.0.1"  # the upstream for public names
 
 BUS = """<busconfig>
   <listen>unix:path=/run/dbus/system_bus_socket</listen>
@@ -25,7 +24,7 @@ BUS = """<busconfig>
 </busconfig>
 """
 
-# They validate, as packages make them; nothing here can be proven, so what is outside is excepted.
+# DNSSEC validation is on, as in the packages. The test zone is unsigned, so it is exempt.
 MAIN = {
     "unbound": ("unbound.conf", f"""server:
   interface: 127.0.0.2
@@ -78,7 +77,7 @@ ARGUMENTS = {"unbound": ["-d", "-c"], "dnsmasq": ["--keep-in-foreground", "-C"],
 
 
 def world(query):
-    """Knows every name but nobody's, and those under .local."""
+    """Resolves every name except nobody.* and *.local."""
     question = query.question[0]
     if question.name.to_text().endswith(".local.") or question.name.to_text().startswith("nobody."):
         answer = dns.message.make_response(query, recursion_available=True)
@@ -93,7 +92,7 @@ class ResolverHost(LoneHost):
         super().__init__(str(folder))
         self.folder = str(folder)
         self._plug_in()
-        # NetworkManager then does not wait for udev
+        # With a read-only /sys, NetworkManager does not wait for udev.
         self.wrapper[-2] = "mount -t sysfs -o ro sysfs /sys && " + self.wrapper[-2]
         with self:
             self.world = Upstream(world, WORLD, 53)
@@ -103,8 +102,8 @@ class ResolverHost(LoneHost):
             self.server.call("REGISTER", "web", SERVICE_ADDRESS, 80, "TTL", 0)
 
     def _plug_in(self):
-        """systemd-resolved asks nobody while there is no network but loopback; BIND listens on addresses that an
-        interface has."""
+        """systemd-resolved sends no queries without a non-loopback interface, and BIND listens only on addresses that
+        are assigned to an interface."""
         self.run("ip", "address", "add", "127.0.0.2/8", "dev", "lo")
         self.run("ip", "link", "add", "eth0", "type", "veth", "peer", "name", "peer")
         self.run("ip", "address", "add", f"{WORLD}/24", "dev", "eth0")
@@ -125,7 +124,7 @@ class ResolverHost(LoneHost):
             return self.start(name, *args, stdout=log, stderr=log)
 
     def start_resolver(self, name, includes="", excepted=""):
-        """unbound, dnsmasq or named on 127.0.0.2. `excepted`: what BIND takes only within its options."""
+        """Starts unbound, dnsmasq or named on 127.0.0.2. `excepted` extends BIND's validate-except list."""
         file, text = MAIN[name]
         text = text.replace("INCLUDES",
                             self.write("includes", includes)).replace("FOLDER",
@@ -137,8 +136,8 @@ class ResolverHost(LoneHost):
         return process
 
     def start_resolved(self, has_dhcp=False):
-        """systemd-resolved; administrators add files to run/systemd/resolved.conf.d, which counts as the one in /etc.
-        Its name server is in such a file, or comes from DHCP by systemd-networkd."""
+        """Starts systemd-resolved. Its upstream comes from simulated DHCP, or from a file in
+        run/systemd/resolved.conf.d, which is equivalent to the directory in /etc."""
         dns = f"DNS={WORLD}\n"
         if has_dhcp:
             number = self.output("cat", "/sys/class/net/eth0/ifindex").strip()
@@ -155,7 +154,7 @@ class ResolverHost(LoneHost):
         return process
 
     def start_network_manager(self):
-        """It reads networkmanager/*.conf, and writes run/NetworkManager/resolv.conf."""
+        """Starts NetworkManager, which reads networkmanager/*.conf and writes run/NetworkManager/resolv.conf."""
         self.write("run/dbus/config", BUS)
         self.start_logged("dbus-daemon", "--config-file=/run/dbus/config", "--nofork", "--nopidfile")
         wait_until(lambda: os.path.exists(os.path.join(self.folder, "run/dbus/system_bus_socket")), what="a bus")
@@ -173,15 +172,15 @@ class ResolverHost(LoneHost):
         with open(os.path.join(self.folder, "log"), encoding="utf-8", errors="replace") as f:
             return f.read()
 
-    # ── what programs and people see ──
+    # ── lookups and diagnostics ──
 
     def finds(self, name):
-        """The addresses that a program is told."""
+        """Returns the IPv4 addresses that the system resolver finds for a name."""
         lines = self.output("getent", "ahostsv4", name).splitlines()
         return [line.split()[0] for line in lines if "STREAM" in line]
 
     def doctor(self, *args):
-        """(exit status, findings)"""
+        """Runs `rollcall doctor` and returns (exit status, findings)."""
         code = 'text=$("$@"); printf "%s\\n" "$text" $?'
         command = [self.server.client, "-s", f"{self.server.registry_host}:{self.server.registry_port}", "doctor",
                    "--json", *args]

@@ -1,4 +1,4 @@
-"""`rollcall backup` and `rollcall restore`: what was lost comes back, what was deregistered does not."""
+"""`rollcall backup` and `rollcall restore`: lost instances are restored, deregistered ones are not."""
 
 import json
 import pathlib
@@ -33,7 +33,7 @@ def test_a_registry_that_began_anew_gets_everything_back(server):
     said = restore(other, path)
     assert ", taken from a different or reinitialized registry\n0 instances are already registered\n" \
         "registered 4 instances\n1 of these instances" in said
-    assert other.cli("export").stdout == before  # draining too
+    assert other.cli("export").stdout == before  # includes the draining state
     assert '"region": "eu", "region_addresses": {"us": "203.0.113.7"}' in before
     assert "4 instances are already registered\nregistered 0 instances\n" in restore(other, path)
 
@@ -50,7 +50,7 @@ def test_what_was_deregistered_stays_away(server):
     assert said.endswith("to restore):\n  User_Service 10-0-0-4-80\n  web Two\n")
     assert s.ask("user-service.service.local", "A") == ["10.0.0.9"]
     assert "registered 2 instances" in restore(s, "--deregistered", path)
-    # newer than the backup: left alone
+    # An instance that is newer than the backup is not overwritten.
     assert sorted(s.ask("user-service.service.local", "A")) == ["10.0.0.4", "10.0.0.9"]
 
 
@@ -70,7 +70,7 @@ def test_json(server):
 
 @pytest.mark.parametrize("is_new", [False, True])
 def test_a_file_of_the_store_that_is_lost(server, is_new):
-    """The registry of a store is the same after a restart, and another one once its file is gone."""
+    """The registry ID survives a restart, but changes if the database is deleted."""
     s = server(options={"store.type": "sqlite", "store.path": "{folder}/registry.db"})
     fill(s)
     path = backup(s)

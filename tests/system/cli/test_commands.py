@@ -1,4 +1,4 @@
-"""The command line client, verb by verb: what it prints, as text and as JSON, and its exit status."""
+"""The commands of the client: text output, JSON output and exit status."""
 
 import json
 import os
@@ -12,7 +12,7 @@ REFUSED, USAGE, UNREACHABLE = 1, 2, 3
 
 
 def plain(*args, env=None):
-    """The client without a server's address."""
+    """Runs the client without adding a server address."""
     return subprocess.run([os.environ["ROLLCALL"], *args], capture_output=True, text=True, timeout=TIMEOUT_S,
                           env={**os.environ, **(env or {})})
 

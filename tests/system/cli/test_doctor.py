@@ -1,4 +1,4 @@
-"""`rollcall doctor` on hosts with one thing wrong each: a folder with their files (--root), or the host itself."""
+"""`rollcall doctor` with one misconfiguration per test, either under --root or on the host itself."""
 
 import json
 import os
@@ -31,8 +31,8 @@ def host(module_server, tmp_path_factory):
 
 @pytest.fixture
 def root():
-    """Writes files below a folder, and says where it is. Its path is short: sockets below it have 107 bytes for
-    theirs."""
+    """Yields a function that writes configuration files and returns their root directory. The path is short because
+    Unix socket paths are limited to 107 bytes."""
     folder = pathlib.Path(tempfile.mkdtemp(prefix="root-", dir="/tmp"))
     (folder / "etc").mkdir()
 
@@ -46,7 +46,7 @@ def root():
 
 
 def findings(host, folder, *args):
-    """What is not ok: {check: (state, what)}. The exit status fits."""
+    """Checks the exit status and returns the warnings and errors as {check: (state, message)}."""
     status, found = host.doctor("--root", folder, *args)
     assert status == any(f["state"] == "error" for f in found), found
     return {f["check"]: (f["state"], f["message"]) for f in found if f["state"] != "ok"}
@@ -62,7 +62,7 @@ def listen(path):
 
 def test_nothing_is_wrong(host, root):
     assert findings(host, root()) == {}
-    assert findings(host, root(nsswitch="")) == {}  # the library then asks files and DNS
+    assert findings(host, root(nsswitch="")) == {}  # the C library defaults to files and DNS
 
 
 @pytest.mark.parametrize("resolv, state, what", [
@@ -93,9 +93,9 @@ def test_nsswitch_conf(host, root, line, state, what):
 
 def test_systemd_resolved_decides_behind_the_back_of_resolv_conf(host, root):
     folder = root(nsswitch="hosts: files resolve [!UNAVAIL=return] dns\n")
-    assert findings(host, folder) == {}  # it does not run
+    assert findings(host, folder) == {}  # systemd-resolved is not running
     with listen(folder / "run/systemd/resolve/io.systemd.Resolve"):
-        assert findings(host, folder)["nsswitch"][0] == "warning"  # it has no stub that could be asked
+        assert findings(host, folder)["nsswitch"][0] == "warning"  # there is no stub listener to query
         with host, Upstream(world, "127.0.0.53", 53):
             state, what = findings(host, folder)["nsswitch"]
     assert state == "error" and "bypasses resolv.conf and uses systemd-resolved" in what
@@ -135,7 +135,7 @@ def test_the_root_is_unknown_in_a_closed_network(host, root, server):
 
 
 def test_the_server_keeps_its_upstreams(host, root, server):
-    """They stand in the file that shall name rollcalld alone."""
+    """The server reads its upstreams from the resolv.conf that the advice would overwrite."""
     folder = root(resolv=f"nameserver {WORLD}\n")
     with host:
         other = server(dns="127.0.0.12:53", dev=False, config=f"[forward]\nupstreams = {folder}/etc/resolv.conf\n")
@@ -174,7 +174,7 @@ def test_there_is_no_server(host, root):
 
 
 def test_the_server_is_found_by_its_dns(host):
-    """A host of clients, or a wrong port."""
+    """This happens on a client-only host, or if the registration port is wrong."""
     host.write("resolv.conf", RESOLV)
     status, found = host.doctor("-s", "127.0.0.1:1", "web")
     assert status == 0, found
@@ -195,7 +195,7 @@ def test_only_the_dns_of_the_server_can_be_reached(host):
     (WORLD, f"{WORLD} port 53 responds, but does not serve the domain service.local: NXDOMAIN"),
 ])
 def test_a_wrong_address(host, root, address, what):
-    """What would be compared with the server's answers is left out."""
+    """Checks that depend on the server's responses are skipped."""
     status, found = host.doctor("--root", root(), "--dns", address)
     assert status == 1
     assert [f["check"] for f in found] == ["dns", "nsswitch"] and found[0]["message"] == what
@@ -206,7 +206,7 @@ def test_it_answers_on_another_loopback_address_only(host, root, server, registr
     with host:
         far = server(dns="127.0.0.5:53", registry=f"{registry}:0", options={"registry.insecure": "yes"})
     status, found = host.doctor("--root", root(), "-s", f"{registry}:{far.registry_port}")
-    assert status == 0 and "127.0.0.5:53" in found[0]["message"], found  # this host is the server's own
+    assert status == 0 and "127.0.0.5:53" in found[0]["message"], found  # the server is recognized as local
 
 
 def test_resolv_conf_knows_no_ports(host, root, server):
@@ -261,7 +261,7 @@ def test_etcd_is_gone(cluster, server, root):
     wait_until(lambda: c[0].call("INFO", "cluster")["fresh"] == 0, what="the node notices")
     found = doctor(c[0])
     assert found["etcd"]["state"] == "error" and "systemctl start etcd" in found["etcd"]["advice"]
-    assert found["dns"]["state"] == "ok"  # it answers what it knew
+    assert found["dns"]["state"] == "ok"  # served from the last known state
     c.etcd.start()
 
 
@@ -315,7 +315,7 @@ def test_programs_are_told_something_else(host):
 
 
 def test_programs_are_told_of_another_region(host, server):
-    """As by a resolver that is there; here /etc/hosts plays it."""
+    """/etc/hosts simulates a resolver in the other region."""
     with host:
         other = server(dns="127.0.0.8:53", options={"dns.region": "eu", "region eu.subnets": "10.1.0.0/16",
                                                     "region us.subnets": "10.2.0.0/16"})
@@ -337,7 +337,7 @@ def test_short_names(host):
 
 
 def test_a_silent_name_server_keeps_nobody(host):
-    """Every wait has an end: this one would take the C library half a minute."""
+    """Without --timeout, the C library would wait for 30 seconds."""
     with host, socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as silent:
         silent.bind(("127.0.0.6", 53))
         host.write("resolv.conf", "nameserver 127.0.0.6\noptions timeout:15 attempts:2\n")
@@ -348,7 +348,7 @@ def test_a_silent_name_server_keeps_nobody(host):
         "lookup": f"the system resolver cannot resolve {SERVICE}: timed out"}
 
 
-# ── for people ──
+# ── text output ──
 
 
 def test_the_text_has_the_fix(host, root):
@@ -369,6 +369,6 @@ def test_snippets(host):
     assert "stub-addr: 10.0.0.53@53\n" in snippet("--dns", "10.0.0.53", "--snippet", "unbound")
     assert "forwarders { 10.0.0.53 port 5300; };" in snippet("--dns", "10.0.0.53:5300", "--snippet", "bind")
     assert "expected one of bind, coredns, dnsmasq, " in snippet("--snippet", "djbdns")
-    for name in ("resolv", "networkmanager"):  # they know no ports
+    for name in ("resolv", "networkmanager"):  # these formats cannot specify a port
         text = snippet("--dns", "10.0.0.53:5300", "--snippet", name)
         assert "nameserver" not in text and "[dns]\nlisten = 10.0.0.53:53\n" in text

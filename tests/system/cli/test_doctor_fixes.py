@@ -1,6 +1,5 @@
-"""What `rollcall doctor` advises mends the host: a resolver that knows nothing of rollcalld, the advice, its file in
-place, and programs find services and everything else. The files are those of contrib/resolver, which are tested here
-with them."""
+"""Applies the advice of `rollcall doctor` to real resolvers and checks that services and public names then resolve.
+This also tests the files in contrib/resolver."""
 
 import os
 import re
@@ -21,7 +20,7 @@ pytestmark = pytest.mark.skipif(hosts.skip_reason() is not None or os.geteuid() 
 
 
 def snippet(name):
-    """As the doctor shows it: without the lines that say where it goes."""
+    """Returns a snippet as `rollcall doctor` prints it, without the installation comments."""
     with open(os.path.join(SNIPPETS, name), encoding="utf-8") as f:
         return re.sub(r"^(#|//) (File|With|Then): .*\n", "", f.read(), flags=re.M)
 
@@ -40,7 +39,7 @@ def host(server, tmp_path):
 
 
 def advice(host):
-    """The file that mends what is wrong with the name servers."""
+    """Returns the finding that contains the fix for the name server configuration."""
     status, findings = host.doctor()
     wrong = {f["check"]: f for f in findings if f["state"] == "error"}
     assert status == 1 and set(wrong) == {"resolv.conf", "lookup"}, findings
@@ -65,7 +64,7 @@ def test_a_resolver_of_the_host(host, program, file):
     assert lines == snippet(file)
     process.kill()
     process.wait()
-    lines += lines.replace("service.local", "10.in-addr.arpa")  # README.md: names of addresses
+    lines += lines.replace("service.local", "10.in-addr.arpa")  # reverse lookups; see README.md
     if program == "unbound":
         lines += 'server:\n  local-zone: "10.in-addr.arpa." nodefault\n'
     h.start_resolver(program, lines, " ".join(re.findall(r"validate-except { (.*?) };", lines)))
@@ -75,8 +74,8 @@ def test_a_resolver_of_the_host(host, program, file):
 
 @pytest.mark.parametrize("has_dhcp", [False, True], ids=["own servers", "servers by DHCP"])
 def test_systemd_resolved(host, has_dhcp):
-    """With DHCP rollcalld takes its upstreams from the system, as it does by default. That is systemd-resolved itself,
-    and names that do not exist, which this one asks everybody for, must not go in circles."""
+    """With DHCP, rollcalld uses the system's upstreams, and resolv.conf points to systemd-resolved. Because
+    systemd-resolved tries every server for nonexistent names, this risks a forwarding loop."""
     Tool("systemd-resolved")
     h = host(options={"forward.upstreams": "/etc/resolv.conf"} if has_dhcp else None)
     process = h.start_resolved(has_dhcp)
@@ -107,7 +106,7 @@ def test_network_manager(host):
     process.send_signal(signal.SIGHUP)  # systemctl reload
     path = os.path.join(h.folder, "run/NetworkManager/resolv.conf")
     wait_until(lambda: os.path.exists(path), what="NetworkManager writes resolv.conf")
-    with open(path, encoding="utf-8") as f:  # it cannot replace the host's: that is mounted
+    with open(path, encoding="utf-8") as f:  # NetworkManager cannot replace the bind-mounted file
         h.write("resolv.conf", f.read())
     assert_well(h)
     assert h.finds("web") == [SERVICE_ADDRESS]

@@ -1,4 +1,4 @@
-"""rollcall events and silence: what has failed, and for which services nobody is told."""
+"""`rollcall events` and `rollcall silence`: alert history and notification silencing."""
 
 import json
 import re

@@ -1,4 +1,4 @@
-"""`rollcall export` and `rollcall import`: files out of a real server, and back."""
+"""`rollcall export` and `rollcall import` against a real server."""
 
 import json
 import os
@@ -20,7 +20,7 @@ def idle(module_server):
 
 
 def fill(s):
-    """Instances of every kind, most of them served."""
+    """Registers a variety of instances, most of them healthy."""
     s.call("REGISTER", "user_service", "10.0.0.5", 8080, "TTL", "90500ms", "TAG", "v_2", "TAG", 'a"b;{', "META", "k",
            'x"\n;}', "META", "empty", "", "WEIGHT", 65535, "PORT", "dns", "53/udp", "PORT", "dns", 53, "PORT",
            "metrics", 9100)
@@ -40,7 +40,7 @@ def written(s, *args):
 def test_what_is_exported_is_imported_as_the_same(server):
     one, other = server(), server()
     fill(one)
-    one.call("REGISTER", "worker", "10.0.0.9", 0, "TTL", 0)  # nothing listens
+    one.call("REGISTER", "worker", "10.0.0.9", 0, "TTL", 0)  # an instance without a port
     first = written(one)
     assert [json.loads(first)["services"][i]["id"] for i in range(3)] == ["10-0-0-8-82", "10-0-0-5-8080", "six"]
     done = other.cli("import", "-", stdin=first)
@@ -70,7 +70,7 @@ def test_services_and_tags_choose(server):
     s = server()
     fill(s)
     assert [i["id"] for i in json.loads(written(s, "web", "none", "WEB"))["services"]] == ["10-0-0-6-80", "10-0-0-7-81"]
-    assert "upstream USER-service {" in written(s, "--format", "nginx", "USER-service")  # as the configuration has it
+    assert "upstream USER-service {" in written(s, "--format", "nginx", "USER-service")  # keeps the user's spelling
     assert [i["id"] for i in json.loads(written(s, "--tag", "V-2"))["services"]] == ["10-0-0-5-8080"]
     done = s.cli("export", "we b", check=False)
     assert done.returncode == USAGE and "expected 1 to 62" in done.stderr
@@ -139,8 +139,7 @@ def test_the_zone_says_what_dns_says(server):
 # ── files ──
 
 def written_when(path):
-    """Which file it is, and when it was last written or changed. Not when it was read: that is what a comparison
-    does."""
+    """Returns a file's metadata, except for the access time, which the export's comparison changes."""
     seen = os.stat(path)
     return seen.st_ino, seen.st_mode, seen.st_size, seen.st_mtime_ns, seen.st_ctime_ns
 

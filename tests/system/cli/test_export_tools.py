@@ -1,8 +1,7 @@
-"""What the programs say for which the files of `rollcall export` are.
+"""Validates the output of `rollcall export` with the programs that consume it.
 
-ldns-read-zone is there for other tests, too. named-checkzone, haproxy and nginx are used where they are installed, or
-under ROLLCALL_TEST_TOOLS, a folder with unpacked packages: to install them would start servers.
-"""
+named-checkzone, haproxy and nginx may be installed, or unpacked under ROLLCALL_TEST_TOOLS, which avoids starting their
+services."""
 
 import pytest
 
@@ -11,7 +10,7 @@ from tools import Tool
 
 @pytest.fixture(scope="module")
 def full(module_server):
-    """A server with all that is hard on a file."""
+    """A server with edge cases for escaping and name lengths."""
     s = module_server()
     nasty = 'x"\n\\; } {$(id) #'
     s.call("REGISTER", "user_service", "10.0.0.5", 8080, "TTL", 0, "TAG", "v_2", "TAG", 'a"b;{', "META", "k", nasty,
@@ -41,7 +40,7 @@ def test_bind_takes_the_zone(full):
         out = Tool("named-checkzone").accepts("-k", "warn", "-m", "fail", "-S", "ignore", "service.local",
                                               export(full, "zone", *args))
         assert out.rstrip().endswith("OK")
-    # without names that have a '_' BIND has nothing to say, also not about host names
+    # Without underscores in service names, the zone also passes BIND's strict host name check.
     Tool("named-checkzone").accepts("-k", "fail", "-m", "fail", "service.local", export(full, "zone", "web", "nobody"))
 
 

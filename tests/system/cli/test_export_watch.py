@@ -1,4 +1,4 @@
-"""`rollcall export --watch`: a file that follows the registry, and survives what happens to the server."""
+"""`rollcall export --watch` keeps a file up to date and tolerates server outages."""
 
 import itertools
 import json
@@ -101,7 +101,7 @@ def test_a_reader_never_sees_half_a_file(server):
                 s.call("DEREGISTER", "web", "10-0-0-7-80")
                 seen.clear()
                 wait_until(lambda: 198 in seen)
-                seen.clear()  # it may hold the 199 of before: the registration would meet the next round in one file
+                seen.clear()  # a stale 199 would end the wait early and merge two changes into one write
                 register(s, 7)
                 wait_until(lambda: 199 in seen)
         finally:
@@ -122,7 +122,7 @@ def test_a_restart_of_the_server_keeps_the_file(server):
         s.stop()
         p.wait_error("retrying and leaving ")
         stays(lambda: read(path) == before, 0.3)
-        s.start()  # with nobody registered
+        s.start()  # with an empty registry
         p.wait_error("0 served instances, but --min-instances requires 1")
         assert read(path) == before and os.stat(path).st_ino == inode
         register(s, 9)
@@ -161,10 +161,10 @@ def test_a_silent_server_is_noticed(server):
     register(s, 1)
 
     def is_left_in_peace():
-        """a quiet server that answers is left in peace"""
+        """an idle but responsive server causes no error"""
         with export(s, next(paths), "--format", "hosts", "--timeout", "300ms") as p:
             p.wait_line("wrote")
-            time.sleep(1)  # the event is that nothing happens
+            time.sleep(1)  # observation period
             return p.stderr() == ""
 
     sometimes(is_left_in_peace)
@@ -189,7 +189,7 @@ def test_the_end_of_a_guard_is_noticed(server):
         s.call("REPORT", "web", "10-0-0-1-80", "CRITICAL")
         s.wait_log("event=protection_started")
         assert "10.0.0.1" in read(path) or "event=protection_ended" in s.log()
-        s.wait_log("event=protection_ended")  # no instance changes with it
+        s.wait_log("event=protection_ended")  # this changes no instance
         wait_until(lambda: "10.0.0.1" not in read(path))
         assert p.terminate() == 0
 

@@ -1,4 +1,4 @@
-"""What the client keeps up: register --keep and watch, through restarts of the server and lost leases."""
+"""`register --keep` and `watch` across server restarts and lost leases."""
 
 import json
 import signal
@@ -20,7 +20,7 @@ def test_keep_renews_and_deregisters_at_the_end(server):
     s = server()
 
     def renews():
-        """registered past its lease, without a word"""
+        """the instance outlives its lease without re-registering"""
         with CliProcess(s, "register", "--keep", "web", "10.0.0.1", "80", "--ttl", "3s") as cli:
             assert cli.wait_line("registered") == "registered web 10-0-0-1-80, lease 3s"
             has_lasted = lasts(lambda: s.ask("web.service.local", "A") == ["10.0.0.1"], 4.5)
@@ -54,8 +54,7 @@ def test_keep_outlives_the_server(server):
 
 
 def test_keep_goes_to_another_server(server):
-    """Of a list, as nodes of a cluster are given: one is killed, one is silent, each time the next one gets the
-    instance."""
+    """The first server is killed and the second hangs. Each time the client registers with the next one."""
     one, other, third = server(), server(), server()
     with CliProcess(one, "register", "--keep", "web", "10.0.0.1", "80", "--ttl", "3s",
                     registry=",".join(map(address_of, (one, other, third)))) as cli:
@@ -165,7 +164,7 @@ def test_watch_goes_on_where_it_was_after_a_lost_connection(server):
 
 
 class Relay:
-    """A connection to the server that can be cut. Listens all the time."""
+    """A TCP proxy that can drop its connections while it keeps listening."""
 
     def __init__(self, server):
         self.server, self.pairs = server, []

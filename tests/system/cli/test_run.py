@@ -1,4 +1,4 @@
-"""rollcall run: a program that knows nothing of rollcall answers the roll call."""
+"""`rollcall run` keeps an unmodified program registered while it runs."""
 
 import os
 import signal
@@ -29,7 +29,7 @@ while True:
 
 
 def run(s, *options, program=None, port=None, delay=0, on_term="default", registry=None):
-    """The client around a little server, or around another program."""
+    """Starts `rollcall run` with `program`, by default a minimal TCP server."""
     port = port or free_port()
     program = program or [sys.executable, "-c", SERVE, str(port), str(delay), on_term]
     return CliProcess(s, "run", "--service", "web", "--port", port, *options, "--", *program, registry=registry)
@@ -55,7 +55,7 @@ def test_it_is_registered_when_its_port_is_open(server):
     s = server(options={"dns.ttl": 1})
     with run(s, "--ttl", "5s", "--tag", "v1", delay=0.5) as cli:
         cli.wait_error("registered web 127-0-0-1-")
-        assert cli.lines() == ["listening"]  # the output is the program's own
+        assert cli.lines() == ["listening"]  # only the child writes to stdout
         assert s.ask("v1.web.service.local", "A") == ["127.0.0.1"]
         assert cli.terminate() == 128 + signal.SIGTERM
 
@@ -64,7 +64,7 @@ def test_its_lease_is_renewed(server):
     s = server()
 
     def renews():
-        """registered past its lease"""
+        """the instance outlives its initial lease"""
         with run(s, "--ttl", "3s") as cli:
             cli.wait_error("registered")
             return lasts(lambda: s.ask("web.service.local", "A") == ["127.0.0.1"], 4.5)
@@ -78,7 +78,7 @@ def test_its_own_end_deregisters_it_at_once(server):
     program = ["sh", "-c",
                f"{sys.executable} -c \"import socket; socket.create_server(('127.0.0.1', {port})).accept()\"; exit 3"]
     with run(s, "--ttl", "1h", program=program, port=port) as cli:
-        assert cli.end() in (0, 3)  # the first connection, which looks for the port, ends it
+        assert cli.end() in (0, 3)  # the child exits after accepting the port probe
     assert s.ask("web.service.local", "A") == []
 
 
@@ -93,7 +93,7 @@ def test_it_is_drained_before_it_is_stopped(server, number):
         s.wait_log("old=passing new=draining")
         assert s.ask("web.service.local", "A") == []
         status = cli.end()
-        assert time.monotonic() - began >= 1.9  # the TTL that was given out
+        assert time.monotonic() - began >= 1.9  # the TTL of the earlier response
         assert status == (5 if number == signal.SIGTERM else 128 + signal.SIGINT) or status == 1
     assert s.call("LIST", "web") == []
 
@@ -116,7 +116,7 @@ def test_a_second_signal_is_impatient(server):
         cli.wait_error("registered")
         cli.signal(signal.SIGTERM)
         wait_until(lambda: dict_of(s)["state"] == "draining")
-        time.sleep(0.6)  # nearer together they are one request
+        time.sleep(0.6)  # signals in quicker succession count as one
         assert cli.terminate() == 128 + signal.SIGTERM
 
 
@@ -124,7 +124,7 @@ def test_a_signal_sent_twice_at_once_is_one(server):
     s = server(options={"dns.ttl": 2})
 
     def is_patient():
-        """the second signal is no hurry"""
+        """the duplicate signal does not shorten the drain"""
         with run(s, "--ttl", "1h") as cli:
             cli.wait_error("registered")
             cli.signal(signal.SIGTERM)
@@ -192,7 +192,7 @@ def test_a_server_that_hangs_does_not_hold_a_signal_up(server):
         registry = f"127.0.0.1:{silent.getsockname()[1]}"
         with run(s, "--wait-port", "0", "--timeout", "1m", "--address", "127.0.0.1", registry=registry,
                  program=["sleep", "60"]) as cli:
-            silent.accept()[0].recv(1)  # the registration, which nobody answers
+            silent.accept()[0].recv(1)  # receive the registration but never reply
             assert cli.end(signal.SIGTERM) == 128 + signal.SIGTERM
 
 

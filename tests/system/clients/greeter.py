@@ -1,11 +1,9 @@
-"""A backend that says who it is to whatever program comes: by HTTP, SSH's first line, PostgreSQL's protocol and gRPC,
-each on its usual port.
+"""A backend that replies with its own address over HTTP, SSH (banner only), PostgreSQL and gRPC, on the standard ports.
 
-    python3 greeter.py ADDRESS      prints "ready" when it listens
+    python3 greeter.py ADDRESS      prints "ready" once it is listening
 
-It says its address. What it says by HTTP is a metric, too, so that Prometheus understands it. On SIGTERM it ends as far
-as its clients are concerned, but stays to tell who comes too late: one that found nobody would quietly go to another
-backend."""
+The HTTP body is also a Prometheus metric. After SIGTERM the backend keeps listening and replies "ended". This exposes
+late clients, which would silently try another backend if the connection were refused."""
 
 import asyncio
 import contextlib
@@ -34,7 +32,7 @@ class Greeter:
         writer.write(b"SSH-2.0-%s\r\n" % self.address)
 
     async def postgres(self, reader, writer):
-        """Lets everybody in, and answers each query with one row."""
+        """Accepts any login and answers each query with one row."""
         def message(kind, body):
             return kind + struct.pack("!I", len(body) + 4) + body
 
@@ -48,7 +46,7 @@ class Greeter:
             writer.write(row)
 
     def start_grpc(self):
-        """Clients ask for its name again when their connection ends. So none gets old."""
+        """Limits the connection age, because gRPC clients resolve a name again only when they reconnect."""
         import grpc
         server = grpc.server(futures.ThreadPoolExecutor(1), options=[("grpc.max_connection_age_ms", 500)])
         _, service, method = GRPC_METHOD.split("/")
@@ -70,8 +68,8 @@ class Greeter:
 
         for port, talk in ((80, self.http), (22, self.ssh), (5432, self.postgres)):
             await asyncio.start_server(closing(talk), self.address.decode(), port, backlog=1024)
-        with contextlib.suppress(ImportError):  # then nobody can ask, either
-            self.grpc = self.start_grpc()  # it ends with the last reference
+        with contextlib.suppress(ImportError):  # without grpc, its client tests are skipped too
+            self.grpc = self.start_grpc()  # the server stops if it is garbage collected
         asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, self.end)
         print("ready", flush=True)
         await asyncio.Event().wait()

@@ -1,6 +1,5 @@
-"""What a program finds around it on a host of a company that has rollcalld: a name server, a resolver behind it that
-knows the rest of the world, a web server out there, and a service whose backends come and go. Programs that stay and
-resolve names by themselves (DAEMONS) run with the examples that users get (contrib/clients)."""
+"""The environment for third-party clients: rollcalld, an upstream resolver, an external web server, and a service with
+replaceable backends. Daemons that resolve names themselves (DAEMONS) use the examples in contrib/clients."""
 
 import json
 import os
@@ -83,7 +82,7 @@ DNS=127.0.0.1
 Domains=~service.local ~.
 """
 
-# Programs ask nscd without being told to, where its socket is. So only those that are about it see it.
+# The C library uses nscd whenever its socket exists, so only the nscd tests mount it.
 SEES_NSCD = "mount --bind FOLDER/nscd /run/nscd"
 
 DAEMONS = {
@@ -124,7 +123,7 @@ class World:
                 self._start(name, args)
 
     def _plug_in(self):
-        """systemd-resolved asks nobody while there is no network but loopback."""
+        """systemd-resolved sends no queries without a non-loopback interface."""
         self.host.run("ip", "link", "add", "eth0", "type", "veth", "peer", "name", "peer")
         self.host.run("ip", "address", "add", "10.78.0.1/24", "dev", "eth0")
         for link in ("peer", "eth0"):
@@ -160,7 +159,7 @@ class World:
         assert process.stdout.readline() == b"ready\n"
         self.processes[address] = process
 
-    # ── what operators do ──
+    # ── operator actions ──
 
     def rollcall(self, *args):
         with self.host:
@@ -173,7 +172,7 @@ class World:
         self.backends.append(address)
 
     def replace(self):
-        """A new one comes, the oldest one goes: out of the answers, a wait as long as the server says, and its end."""
+        """Adds a backend, then drains and terminates the oldest one."""
         self.add()
         oldest = self.backends.pop(0)
         self.rollcall("drain", "web", self.ids.pop(oldest), "--wait")

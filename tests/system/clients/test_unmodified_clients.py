@@ -1,6 +1,5 @@
-"""Programs that know nothing of rollcall, on a host whose resolv.conf names rollcalld and nobody else: each reaches a
-service, follows when all its backends are replaced, and reaches the rest of the world. Those that ask all the time lose
-no request meanwhile."""
+"""Unmodified programs on a host whose only name server is rollcalld. Each must reach a service, follow the replacement
+of its backends, and reach external names. Clients under continuous load must lose no request."""
 
 import contextlib
 import importlib.util
@@ -22,7 +21,7 @@ pytestmark = [pytest.mark.about_others, pytest.mark.seconds(300)]
 FETCH_SOURCE = os.path.join(os.path.dirname(os.path.abspath(__file__)), "fetch.c")
 
 PYTHON = "import sys, urllib.request as u; print(u.urlopen(sys.argv[1]).read())"
-# gRPC asks again when a connection ends, but not within 30 s unless told
+# By default gRPC resolves a name at most every 30 s.
 GRPC = f"""import sys, time, grpc
 channel = grpc.insecure_channel(sys.argv[1] + ':{GRPC_PORT}', [("grpc.dns_min_time_between_resolutions_ms", 100)])
 for _ in range(int(sys.argv[2])):
@@ -39,7 +38,7 @@ JAVA = """public class Fetch {
 }
 """
 
-# What asks for NAME, or its first LABEL, and says the address of who answered; by the program that must be there.
+# Commands that contact NAME (or its first LABEL) and print the backend's address, keyed by the required program.
 CLIENTS = {
     "getent": ["getent", "ahosts", "NAME"],
     "curl": ["curl", "-sS", "http://NAME/"],
@@ -57,11 +56,11 @@ CLIENTS = {
     "systemd-resolved": ["sh", "-c", "mount --bind FOLDER/stub /etc/resolv.conf && getent ahosts NAME"],
 }
 
-LATE = ("prometheus", "nscd")  # they look at what they know every 5 and 15 s
+LATE = ("prometheus", "nscd")  # they refresh every 5 and 15 s
 
 PACE = ["curl", "-sS", "--rate", "1000/s"]
-LOADS = {  # who asks how often while backends are replaced
-    # it would keep what it knows until it ends: --resolve makes it forget
+LOADS = {  # (request count, command) to run while backends are replaced
+    # --resolve stops curl from caching the address for the whole run.
     "curl": (10000, [*PACE, "-H", "Connection: close", "--resolve", f"-{SERVICE}:80", f"http://{SERVICE}/?[1-COUNT]"]),
     "haproxy": (10000, [*PACE, "http://127.0.0.1:8090/?[1-COUNT]"]),
     "nginx": (3000, [*PACE, "http://127.0.0.1:8080/?[1-COUNT]"]),
@@ -78,7 +77,7 @@ def world(module_server, tmp_path_factory):
     Tool("unbound")
     world = World(tmp_path_factory.mktemp("legacy"), module_server)
     world.write("Fetch.java", JAVA)
-    world.write("files-alone", "hosts: files\n")  # so that nobody but nscd can know
+    world.write("files-alone", "hosts: files\n")  # only nscd can then resolve the name
     world.write("stub", "nameserver 127.0.0.53\n")
     if find("musl-gcc") is not None:
         Tool("musl-gcc").accepts("-static", "-o", f"{world.folder}/fetch", FETCH_SOURCE)
@@ -92,7 +91,7 @@ def is_there(client):
 
 
 def answered(world, client, name):
-    """The addresses of who answered."""
+    """Runs a client and returns the addresses of the backends that responded."""
     if not is_there(client):
         pytest.skip(f"{client} is not installed")
     words = [w.replace("NAME", name).replace("LABEL", name.split(".")[0]) for w in CLIENTS[client]]
@@ -114,7 +113,7 @@ def test_the_rest_of_the_world_is_reached(world, client):
 
 @pytest.fixture(scope="module")
 def heard(world):
-    """What those who ask all the time have heard while all backends were replaced, one at a time."""
+    """Replaces all backends one at a time under load, and returns each client's output lines."""
     old, loads, heard = set(world.backends), [], {}
     for name in filter(is_there, LOADS):
         count, command = LOADS[name]

@@ -1,4 +1,4 @@
-"""Several nodes, one registry: a real etcd, real nodes, real clients."""
+"""Cluster mode with a real etcd, real nodes and real clients."""
 
 import itertools
 import json
@@ -35,7 +35,7 @@ def info(node):
 
 
 def test_a_lease_is_renewed_at_any_node(cluster):
-    """Only the owner keeps the lease: a renewal elsewhere reaches it, and costs etcd nothing."""
+    """Other nodes proxy a renewal to the lease owner, without writing to etcd."""
     c = cluster(nodes=3)
     turns = itertools.cycle(c)
 
@@ -49,7 +49,7 @@ def test_a_lease_is_renewed_at_any_node(cluster):
         return [(info(n)["cluster_writes"], info(n)["peer_requests_failed"]) for n in c]
 
     def is_kept():
-        """a lease of three seconds is there after seven"""
+        """a renewed 3 s lease lasts for 7 s"""
         c[0].call("REGISTER", "web", "10.0.0.1", 80, "TTL", "1h")
         c.wait_answer("web", ["10.0.0.1"])
         c[0].call("REGISTER", "web", "10.0.0.1", 80, "TTL", "3s")
@@ -62,7 +62,7 @@ def test_a_lease_is_renewed_at_any_node(cluster):
 
 
 def test_instances_outlive_their_node(cluster):
-    """The others take over what a killed node had, and it is answered all the time."""
+    """The other nodes take over a killed node's instances without interrupting DNS."""
     c = cluster(nodes=3)
     for i in range(30):
         c[0].call("REGISTER", "web", f"10.0.0.{i}", 80, "TTL", "8s")
@@ -96,7 +96,7 @@ def test_a_node_that_stops_leaves_at_once(cluster):
 
 
 def test_a_restarted_node_finds_its_instances(cluster):
-    c = cluster(nodes=2, options={"etcd.session": "5m"})  # or the other one has them by then
+    c = cluster(nodes=2, options={"etcd.session": "5m"})  # prevents a takeover during the restart
     c[0].call("REGISTER", "web", "10.0.0.1", 80, "TTL", "5m")
     revision = listed(c[0], "web")[0]["revision"]
     c[0].kill()
@@ -107,8 +107,7 @@ def test_a_restarted_node_finds_its_instances(cluster):
 
 
 def test_renewals_even_the_shares_out(cluster):
-    """One node has all, as after a restart of the others. Once the other one has its share renewals write nothing
-    again."""
+    """One node starts out owning all instances. After rebalancing, renewals cause no more etcd writes."""
     c = cluster(nodes=2)
     ids = [f"i{n}" for n in range(300)]
     for n, id in enumerate(ids):
@@ -127,7 +126,7 @@ def test_renewals_even_the_shares_out(cluster):
 
 
 def test_without_etcd_names_are_answered(cluster):
-    """Nothing is promised, nothing ends, and afterwards it goes on where it was."""
+    """Writes are rejected and lease expiry is suspended until etcd recovers."""
     c = cluster(nodes=2, options={"etcd.stale_after": "3s"})
     c[0].call("REGISTER", "web", "10.0.0.1", 80, "TTL", "7s")
     c.wait_answer("web", ["10.0.0.1"])
@@ -160,7 +159,7 @@ def renews(node):
 
 
 def test_a_start_waits_for_etcd(cluster):
-    """Meanwhile it sends clients to others, and says what it waits for."""
+    """While waiting, the node returns SERVFAIL and UNAVAILABLE and reports the reason."""
     c = cluster(nodes=1)
     c[0].call("REGISTER", "web", "10.0.0.1", 80, "TTL", 0)
     c.etcd.stop()
@@ -174,7 +173,7 @@ def test_a_start_waits_for_etcd(cluster):
         assert client.call("LIST").startswith("UNAVAILABLE this node is starting")
         assert client.call("REGISTER", "web", "10.0.0.2", 80).startswith("UNAVAILABLE")
         info = client.call("INFO", "cluster")
-        assert "ready:0" in info and "age_ms" not in info  # there is no view yet that could have an age
+        assert "ready:0" in info and "age_ms" not in info  # nothing has been read from etcd yet
         assert re.search(r"^member0:endpoint=127\.0\.0\.1:\d+,.*failing=connection refused", info, re.M), info
     late.signal(signal.SIGTERM)
     assert late.process.wait(TIMEOUT_S) == 0
@@ -195,7 +194,7 @@ def test_one_name_is_one_process(cluster):
 
 
 def test_status_and_ls_know_of_all(cluster):
-    """What only the owner knows is asked of the owner."""
+    """The client fetches lease and check details from the owner."""
     c = cluster(nodes=2)
     c[0].call("REGISTER", "web", "10.0.0.1", 80, "CHECK", "ttl 1h")
     c[1].call("REPORT", "web", "10-0-0-1-80", "WARNING", "slow today")
@@ -255,7 +254,7 @@ def test_changes_have_the_same_revisions_everywhere(cluster):
     assert seen[0] == seen[1]
     revisions = [frame[1] for frame in seen[0]]
     assert revisions == sorted(set(revisions))
-    with RespClient((c[1].registry_host, c[1].registry_port)) as b:  # who followed one node goes on at another one
+    with RespClient((c[1].registry_host, c[1].registry_port)) as b:  # a watch can resume on another node
         assert b.call("WATCH", "FROM", revisions[4]) == "OK"
         assert [b.read()[:7] for _ in range(2)] == seen[0][5:]
         assert b.read() == ["live", revisions[-1]]
@@ -264,7 +263,7 @@ def test_changes_have_the_same_revisions_everywhere(cluster):
 
 
 def test_passwords_keep_nodes_not_apart(cluster):
-    """Clients need the password of the protocol, nodes know each other by etcd."""
+    """The password applies only to clients. Nodes authenticate each other through etcd."""
     c = cluster(nodes=0)
     for name, password in (("a", "sesame"), ("b", "open")):
         c.add(name, files={"password": password + "\n"}, options={"registry.password_file": "{folder}/password"},
@@ -341,7 +340,7 @@ def test_service_files_belong_to_one_machine():
 
 
 def test_a_consistent_list_keeps_its_place(cluster):
-    """It waits for etcd, and what was asked behind it waits for it."""
+    """Pipelined requests wait behind a LIST that is waiting for etcd."""
     c = cluster(nodes=2)
     with RespClient((c[1].registry_host, c[1].registry_port)) as client:
         for i in range(20):

@@ -1,8 +1,7 @@
-"""Three hosts, each with a member of etcd and a node, under random faults: every answer that the clients got is judged.
+"""Injects random faults into three hosts, each running an etcd member and a node, and verifies every response.
 
-tests/lib/python/cluster_faults.py makes the hosts, the clients and the faults, tests/lib/python/cluster_judge.py
-judges. Two schedules run at a time, since a host that waits for a timeout needs no processor. ROLLCALL_SEED repeats the
-plan of a run, ROLLCALL_SCHEDULES says how many there are."""
+See tests/lib/python/cluster_faults.py. Two schedules run concurrently because they mostly wait for timeouts.
+ROLLCALL_SEED reproduces a schedule, and ROLLCALL_SCHEDULES sets the number of schedules."""
 
 import json
 import os
@@ -18,7 +17,7 @@ SCHEDULES = int(os.environ.get("ROLLCALL_SCHEDULES", "12"))
 SEED = int(os.environ.get("ROLLCALL_SEED", random.SystemRandom().randrange(1 << 32)))
 TROUBLE_S = 10
 AT_ONCE = 2
-TIMEOUT_S = 150  # of a schedule
+TIMEOUT_S = 150  # per schedule
 
 
 def skip_reason():
@@ -31,7 +30,7 @@ def skip_reason():
 def runs():
     reason = skip_reason()
     if reason is not None and reason.startswith("apt-get") and os.environ.get("ROLLCALL_TESTS_REQUIRED"):
-        pytest.fail(reason)  # it could be had; that this user may make no namespaces is another matter
+        pytest.fail(reason)  # a missing package is an error; missing namespace privileges are not
     if reason is not None:
         pytest.skip(reason)
     with cluster_faults.run_pool(AT_ONCE) as pool:
@@ -47,7 +46,7 @@ def test_a_schedule(runs, number):
 
 
 def test_the_judge_notices_a_registry_that_forgets():
-    """One host without etcd, whose store keeps nothing: after a kill there is much to complain of."""
+    """A standalone server with the memory store loses its registry when it is killed."""
     if hosts.skip_reason() is not None:
         pytest.skip(hosts.skip_reason())
     seen = cluster_faults.run(1, 3, "--store", "memory", "--calm", "2")

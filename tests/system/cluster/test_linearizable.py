@@ -1,4 +1,4 @@
-"""The judge of histories: what it must accept, and what it must not. No server."""
+"""Tests of the linearizability checker itself. No server is involved."""
 
 import math
 import random
@@ -58,7 +58,7 @@ def test_wrong(name):
 
 
 def made(rng, n, clients):
-    """A history of a register that is right by construction: each op takes effect at a known moment."""
+    """Generates a linearizable register history by applying each operation at a known time."""
     now, state, free, ops = 0.0, None, [0.0] * clients, []
     for version in range(n):
         now += rng.expovariate(1)
@@ -75,7 +75,7 @@ def made(rng, n, clients):
 
 
 def test_long_histories():
-    """300 ops of ten clients, one write in ten without answer: accepted; with one stale read: refused."""
+    """300 operations from ten clients, with 10 % of writes unacknowledged, pass until a stale read is added."""
     refused = 0
     for seed in range(10):
         rng = random.Random(seed)
@@ -83,13 +83,13 @@ def test_long_histories():
         assert verify(ops) is None, f"seed {seed}"
         reads = [op for op in ops if op.kind == READ and op.value is not None]
         late = reads[-1]
-        late.value = reads[len(reads) // 4].value  # long overwritten
+        late.value = reads[len(reads) // 4].value  # a value that was overwritten long before
         refused += verify(ops) is not None
     assert refused == 10
 
 
 def test_a_lease_that_outlives_its_end():
-    """Time in which no node knew anything for certain does not count."""
+    """Periods in which no node had a current view do not count."""
     book = History(1, 0)
     book.abandoned = [(10.0, 14.5, "keeper")]
     assert "still there 0." in ends(book, [], Timing(2, 1))[0]

@@ -1,4 +1,4 @@
-"""rollcalld as a program: its arguments, its start, its end, and being stopped for a while."""
+"""The rollcalld process: arguments, startup, shutdown and suspension."""
 
 import os
 import signal
@@ -111,7 +111,7 @@ def test_a_beyond_loopback_protocol_needs_a_password():
     assert done.returncode == 1 and "password_file" in done.stderr
 
 
-# ── life ──
+# ── startup and shutdown ──
 
 def test_ready_line_has_the_real_addresses(server):
     s = server(dns="127.0.0.1:0,[::1]:0")
@@ -157,7 +157,7 @@ def test_registrations_and_states_are_log_lines(server):
     s.call("REPORT", "web", "one", "PASSING", "all good")
     s.call("DRAIN", "web", "one")
     line, = s.wait_log("event=state service=web id=one old=passing new=draining")
-    assert line.endswith("reason=DRAIN")  # not what a check said
+    assert line.endswith("reason=DRAIN")  # not the check output
     s.call("DRAIN", "web", "one", "OFF")
     line, = s.wait_log("event=state service=web id=one old=draining new=passing")
     assert line.endswith('reason="DRAIN OFF"')
@@ -172,10 +172,10 @@ def test_being_stopped_expires_nobody(server):
     s = server()
 
     def is_kept():
-        """SIGSTOP for longer than the lease: the clock of leases moves a second at most per turn"""
+        """the lease survives SIGSTOP, because the lease clock advances at most 1 s per loop iteration"""
         s.call("REGISTER", "web", "10.0.0.1", 80, "TTL", "3s")
         s.signal(signal.SIGSTOP)
-        time.sleep(4.2)  # longer than the lease: this is the event, not a wait for one
+        time.sleep(4.2)  # stay suspended for longer than the lease
         s.signal(signal.SIGCONT)
         return s.ask("web.service.local") == ["10.0.0.1"]
 
@@ -187,13 +187,13 @@ def test_a_lease_ends_on_time_while_nothing_else_happens(server):
     s = server()
 
     def ends_on_time():
-        """a lease of three seconds ends within five"""
+        """a 3 s lease expires within 5 s"""
         count = s.log().count("event=expired")
         s.call("REGISTER", "web", "10.0.0.1", 80, "ID", "one", "TTL", "3s")
         begin = time.monotonic()
         s.wait_log("event=expired service=web id=one", count + 1)
         assert time.monotonic() - begin > 2.9
-        # a loop that slept through would be 3 s late, because its clock moves a second at most per turn
+        # The lease clock advances at most 1 s per iteration, so a loop without periodic wakeups would be 3 s late.
         return time.monotonic() - begin < 5
 
     sometimes(ends_on_time)
@@ -209,9 +209,9 @@ def test_idle_costs_next_to_nothing(server):
         return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
 
     def is_idle():
-        """two seconds take a tenth of a second of the processor"""
+        """the server uses less than 0.1 s of CPU time in 2 s"""
         before = cpu()
-        time.sleep(2)  # the event is that nothing happens
+        time.sleep(2)  # measurement period
         return cpu() - before < 0.1
 
     sometimes(is_idle)

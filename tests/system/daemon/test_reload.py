@@ -1,4 +1,4 @@
-"""SIGHUP: what changes, what needs a restart, and that a broken file changes nothing."""
+"""Reload on SIGHUP: reloadable options, options that require a restart, and invalid files."""
 
 import os
 import signal
@@ -97,7 +97,7 @@ def test_policies_and_ttl(site):
 
 
 def test_domains(server):
-    """Another list of domains: the services are under the new ones, and the zone files are those of their places."""
+    """Services appear under the new domains. Zone files are matched to domains by position."""
     site = Site(server)
     s = site.s
     s.call("REGISTER", "web", "10.0.0.1", 80, "TTL", "1h")

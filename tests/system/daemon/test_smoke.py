@@ -1,4 +1,4 @@
-"""The main job in one breath, with the programs that people type."""
+"""Smoke tests of registration and lookup with common command line tools."""
 
 from dns_client import dig_section
 from waiting import wait_until

@@ -1,5 +1,5 @@
-"""A worker thread, or the whole server, that stands still: memory stays bounded, what is acknowledged is true, and then
-all goes on where it was."""
+"""While a worker or the whole server is stalled, memory stays bounded and only published writes are acknowledged.
+Normal operation resumes afterwards."""
 
 import re
 import signal
@@ -16,10 +16,10 @@ from resp_client import RespClient, encode
 from stopped_thread import StoppedThread, threads
 from waiting import TIMEOUT_S, stays, wait_until
 
-SOCKETS = 16        # the kernel chooses the worker by the ports, so some go to each
-INSTANCES = 300     # of the service that changes: a change of one replaces an answer that names them all
-RETIRED_KB = 65536  # PUBLISH_RETIRED_MAX: twice that may wait, and what a turn replaces on top
-OTHER_KB = 65536    # what the allocator keeps
+SOCKETS = 16        # the kernel hashes source ports to workers; this many reach all of them
+INSTANCES = 300     # each update rebuilds a response with this many records
+RETIRED_KB = 65536  # PUBLISH_RETIRED_MAX; twice this may be pending, plus one loop iteration's worth
+OTHER_KB = 65536    # allowance for allocator overhead
 
 
 class Askers:
@@ -45,7 +45,7 @@ class Askers:
             u.send(struct.pack("!6H", number, 0x0100, 1, 0, 0, 0) + name + struct.pack("!2H", 1, 1))
 
     def receive(self, u, number, deadline):
-        """The number of records in the answer to that question, or None; answers to earlier ones are passed over."""
+        """Returns the answer count of the response with ID `number`, or None on timeout."""
         end = time.monotonic() + deadline
         while (left := end - time.monotonic()) > 0:
             u.settimeout(left)
@@ -58,7 +58,7 @@ class Askers:
         return None
 
     def ask(self, service, number, deadline):
-        """What each socket gets: a number of records, or None without an answer."""
+        """Queries on every socket and returns the answer counts, with None for a timeout."""
         self.send(service, number)
         return [self.receive(u, number, deadline) for u in self.sockets]
 
@@ -72,13 +72,13 @@ def dns_info(client):
 
 
 def changing(i):
-    """The i-th change: an instance gets another port, so that every answer of the service is built anew."""
+    """Returns the i-th update. It changes a port, which rebuilds all responses of the service."""
     k = i % INSTANCES
     return "REGISTER", "web", f"10.0.{k // 100}.{k % 100 + 1}", 1024 + i % 50000, "ID", f"n{k}"
 
 
 class Writer(threading.Thread):
-    """Changes on a connection of its own, each when the one before is acknowledged."""
+    """Sends updates one at a time on a dedicated connection."""
 
     def __init__(self, s):
         super().__init__()
@@ -102,7 +102,7 @@ class Writer(threading.Thread):
 
 
 def standing(number):
-    """Of something that stands still: its number, when that has not changed for half a second."""
+    """Returns the value of `number()` once it has been constant for half a second."""
     last = number()
     while True:
         time.sleep(0.5)
@@ -111,8 +111,7 @@ def standing(number):
 
 
 def stop_between_polls(thread, client, askers):
-    """Lets the worker run from system call to system call until it stands between a poll and the next one: then what a
-    change replaces is not freed."""
+    """Steps the worker through system calls until it is between two polls, where it blocks the RCU grace period."""
     for i in range(200):
         askers.send("web")
         thread.to_next_call(1)
@@ -143,7 +142,7 @@ def test_a_worker_that_stands_still(server):
             replies = standing(lambda: writer.replies)
             late.send("REGISTER", "late", "10.9.9.9", 80)
             flood.socket.setblocking(False)
-            with pytest.raises(BlockingIOError):  # it is not read for ever
+            with pytest.raises(BlockingIOError):  # the server applies backpressure
                 for i in range(1000000):
                     flood.send_raw(encode(*changing(i)))
             room = scaled_kb(s.pid, 2 * RETIRED_KB + OTHER_KB)
@@ -151,7 +150,7 @@ def test_a_worker_that_stands_still(server):
                   3, "memory is bounded")
             assert writer.replies == replies  # nothing is acknowledged
             answers = askers.ask("late", 2, 1)
-            assert 0 in answers and None in answers and 1 not in answers  # the other worker answers, from before
+            assert 0 in answers and None in answers and 1 not in answers  # the other worker serves old data
             s.signal(signal.SIGHUP)
             assert "thread is stalled" in s.wait_log("event=reload_failed")[0]
         assert isinstance(late.read(), list)
@@ -176,7 +175,7 @@ LEASES = 100
 
 
 def test_a_server_that_is_stopped_under_load(server):
-    """SIGSTOP for longer than the leases, while changes, renewals and questions come without pause."""
+    """Suspends the server for longer than the leases, under continuous updates, renewals and queries."""
     s = server(options={"server.workers": 2}, env=MEASURED)
     is_over = threading.Event()
 
@@ -202,7 +201,7 @@ def test_a_server_that_is_stopped_under_load(server):
         wait_until(lambda: writer.replies > INSTANCES, what="changes are made")
         before, replies = resident_kb(s.pid), writer.replies
         s.signal(signal.SIGSTOP)
-        time.sleep(9.2)  # longer than the leases: this is the event, not a wait for one
+        time.sleep(9.2)  # stay suspended for longer than the leases
         s.signal(signal.SIGCONT)
         wait_until(lambda: writer.replies > replies + INSTANCES, what="changes go on")
         assert None not in askers.ask("web", 1, TIMEOUT_S)

@@ -1,4 +1,4 @@
-"""`rollcalld --replace`: another process takes a running server's place, and nobody notices."""
+"""Graceful upgrade: `rollcalld --replace` takes over from a running server without interrupting service."""
 
 import json
 import socket
@@ -76,7 +76,7 @@ def test_all_is_as_it_was(server, store):
 
 @pytest.mark.parametrize("store", STORES)
 def test_leases_go_on(server, store):
-    """And those of a session have its grace, whose connection ends."""
+    """A session loses its connection, so its leases are shortened to the grace period."""
     s = server(options={"registry.session_grace": "1m", **STORES[store]}, **addresses())
 
     def left(id):
@@ -95,7 +95,7 @@ def test_leases_go_on(server, store):
 
 @pytest.mark.parametrize("store", STORES)
 def test_what_files_define_is_answered_at_once(server, tmp_path, store):
-    """Though no check has passed in the new process, and this one never will again."""
+    """The health state is inherited: the check never passes in the new process."""
     with HttpTarget() as target:
         (tmp_path / "web.json").write_text(json.dumps({"services": {"web": [
             {"address": "127.0.0.1", "port": target.port, "check": f"http://:{target.port}/ interval=1h"}]}}))
@@ -107,7 +107,7 @@ def test_what_files_define_is_answered_at_once(server, tmp_path, store):
 
 
 def knows_names_of_hosts(s, upstream):
-    """Before it can have looked one up, and though nobody could tell."""
+    """Checks that the new process serves a host name's addresses while the upstream is unresponsive."""
     s.call("REGISTER", "db", "db.example", 5432, "TTL", "1h")
     wait_until(lambda: s.ask("db.service.local") == [ADDRESS], what="the name is resolved")
     upstream.behave = silent
@@ -131,8 +131,7 @@ def state_of(listing, id):
 
 
 def test_who_waits_is_answered(server):
-    """A watch over HTTP ends with what there is, an event stream ends, and a connection is closed: all know what to do
-    then."""
+    """A blocking query returns the current state. Event streams and idle connections are closed."""
     s = server(**addresses())
     s.call("REGISTER", "web", "10.0.0.1", 80, "TTL", 0)
     url = f"http://{s.http}/v1/health/service/web"
@@ -158,7 +157,7 @@ def test_who_waits_is_answered(server):
 
 
 def test_a_leader_leaves_its_place(cluster):
-    """Or nobody would lead until its session is over."""
+    """Otherwise the cluster would have no leader until the old etcd session expired."""
     c = cluster(nodes=0, options={"etcd.session": "1h"})
     s = c.add("n0", **addresses())
 
@@ -172,21 +171,20 @@ def test_a_leader_leaves_its_place(cluster):
 
 
 def test_with_other_options(server):
-    """More workers or fewer, another address, one less."""
+    """Changes the number of workers, and adds and removes listen addresses."""
     s = server(options={"server.workers": 3}, **addresses())
     s.call("REGISTER", "web", "10.0.0.1", 80, "TTL", 0)
     more = f"127.0.0.1:{free_port()}"
     s.replace("-o", "server.workers=1", "-o", f"dns.listen={s.ready['dns'][0]},{more}", "-o", "http.listen=")
     assert s.ready["dns"][1] == more and s.ready["http"] == []
-    assert all(s.ask(NAME, "A") == ["10.0.0.1"] for _ in range(30))  # from 30 ports: each of the three sockets is read
+    assert all(s.ask(NAME, "A") == ["10.0.0.1"] for _ in range(30))  # 30 source ports reach all 3 sockets
     s.replace("-o", "server.workers=4")
     assert all(s.ask(NAME, "A") == ["10.0.0.1"] for _ in range(30))
     assert s.http is not None
 
 
 def test_the_service_manager_knows(server, tmp_path):
-    """The main process is another one, and neither start nor end of the service is told. A successor is not told where
-    it listens."""
+    """An upgrade reports MAINPID and never STOPPING, even if the new process has no NOTIFY_SOCKET variable."""
     path = str(tmp_path / "notify")
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as manager:
         manager.bind(path)

@@ -1,4 +1,4 @@
-"""Successors that fail: whatever they have asked for, the server goes on, and nothing is lost.
+"""Failed upgrades: at whichever step the new process fails, the old one keeps serving and loses no data.
 
 These tests use the fake new process of upgrade.py; test_upgrade.py uses real ones."""
 
@@ -21,7 +21,7 @@ from waiting import TIMEOUT_S, lasts, sometimes, wait_until
 
 
 def at_once(x):
-    """It ends before it has asked for anything."""
+    """Does nothing, so that the new process disconnects before the handshake."""
 
 
 def with_sockets(x):
@@ -44,7 +44,7 @@ STEPS = (at_once, with_sockets, while_waiting, with_registry, talks_nonsense)
 
 
 def goes_on(s, before, number):
-    """All is there, requests and answers go on, and it can be replaced."""
+    """Checks that the server has all its instances, accepts writes and answers queries."""
     assert s.call("REGISTER", "web", "10.0.0.2", 1000 + number, "ID", f"n{number}", "TTL", 0)[1] is not None
     assert ids(s, "web") == before | {f"n{number}"}
     assert s.ask(NAME, "A")
@@ -64,7 +64,7 @@ def test_it_ends_at_any_step(server, store):
     before = ids(s, "web")
     s.replace()
     goes_on(s, before, len(STEPS))
-    s.restart()  # and all is in the file, if there is one
+    s.restart()  # with SQLite, everything was also persisted
     assert len(ids(s, "web")) == (len(before) + 1 if store == "sqlite" else 0)
 
 
@@ -90,7 +90,7 @@ def test_names_are_answered_and_no_lease_ends_meanwhile(server):
     s = server(**addresses())
 
     def has_lasted():
-        """a lease of two seconds is there after three"""
+        """a 2 s lease survives a 3 s handover"""
         s.call("REGISTER", "web", "10.0.0.1", 80, "ID", "a", "TTL", "2s")
         x = Successor(s)
         with_registry(x)
@@ -103,7 +103,7 @@ def test_names_are_answered_and_no_lease_ends_meanwhile(server):
 
 
 def test_a_node_takes_its_name_back(cluster):
-    """The successor had it already."""
+    """The new process has already claimed the node name in etcd when it fails."""
     c = cluster(nodes=1)
     s = c.add("n9", **addresses())
     s.call("REGISTER", "web", "10.0.0.1", 80, "ID", "a", "TTL", "1h")
@@ -142,7 +142,7 @@ def test_there_is_none(server):
 
 
 def test_another_format(server):
-    """The running server is the one that a test plays."""
+    """The test acts as the old process."""
     s = server(**addresses())
     other = f"127.0.0.1:{free_port()}"
     with socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET) as listener:
@@ -176,7 +176,7 @@ def test_strangers_fill_the_queue(server):
 
 
 def test_who_ends_the_server_ends_both(server):
-    """Once the successor has the registry it would go on by itself."""
+    """A new process that has received the registry would otherwise keep running."""
     s = server(**addresses())
     code = """import sys
 from upgrade import Successor, with_registry
@@ -209,4 +209,4 @@ except ConnectionError:
         assert done.stdout.startswith(heard), done
     done = subprocess.run([*s.command, "--replace"], user=65534, capture_output=True, text=True, timeout=TIMEOUT_S)
     assert "replace it as that user" in done.stderr, done
-    s.replace()  # by root, who becomes daemon
+    s.replace()  # starts as root, then switches to the user daemon

@@ -16,7 +16,7 @@ def addresses():
 
 
 class Successor:
-    """Speaks as src/daemon/upgrade/new_process.c does."""
+    """Implements the handshake of src/daemon/upgrade/new_process.c."""
 
     def __init__(self, server):
         self.socket = socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET)

@@ -21,8 +21,8 @@ def world(module_server):
 
 
 def is_well(s):
-    """A good question is answered by UDP and TCP. A flood may fill the socket's buffer, and then the kernel drops what
-    comes next, so UDP may ask again, as every resolver does."""
+    """Checks that a valid query is answered over UDP and TCP. UDP is retried, because a flood may have filled the
+    socket buffer."""
     def answered():
         try:
             return s.ask("web.service.local", timeout=1) == ["10.0.0.1"]
@@ -34,7 +34,7 @@ def is_well(s):
 
 
 def flood(s, packets):
-    """Sends all of them; answers are read and must be answers."""
+    """Sends the packets and checks that everything received is a DNS response."""
     with s.dns.udp_socket(0.2) as sock:
         for i, packet in enumerate(packets):
             sock.send(packet)
@@ -111,7 +111,7 @@ def test_tcp_messages_of_rubbish(world, size):
 
 
 def test_tcp_good_question_with_65535_bytes(world):
-    """A question followed by padding inside one OPT option: legal, if odd."""
+    """The query is filled up with an EDNS padding option, which is unusual but valid."""
     padding = 65535 - len(GOOD) - 4
     packet = GOOD[:-2] + struct.pack("!HHH", padding + 4, 12, padding) + b"\0" * padding
     assert len(packet) == 65535
@@ -149,7 +149,7 @@ def test_half_a_message_is_given_up(server):
 
 
 def test_a_client_that_asks_and_never_reads(world):
-    """64 KiB answers that nobody takes: the server stops reading from that client, and serves the others."""
+    """The server stops reading from a client whose responses pile up."""
     with world.dns.tcp(timeout=1) as t:
         try:
             for _ in range(2000):

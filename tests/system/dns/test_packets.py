@@ -1,4 +1,4 @@
-"""Packets: header flags, EDNS, sizes, and questions that are not ordinary ones."""
+"""Header flags, EDNS, message sizes and unusual queries."""
 
 import struct
 
@@ -35,7 +35,7 @@ def opt(size=1232, version=0, bits=0, options=b""):
 
 
 def rcode_of(packet):
-    """Extended rcode, from the header and the OPT at the end of a short answer."""
+    """Returns the extended RCODE, which combines the header and the OPT record."""
     return dns.message.from_wire(packet, ignore_trailing=True).rcode()
 
 
@@ -134,7 +134,7 @@ def test_max_answers_is_complete_not_truncated(server):
     assert len(records(answer, "A")) == 8 and "tc" not in flags(answer)
 
 
-# ── other kinds of questions ──
+# ── other query types ──
 
 @pytest.mark.parametrize("rdtype,rcode", [("AXFR", 5), ("IXFR", 5)])
 def test_transfers_are_refused(world, rdtype, rcode):

@@ -1,4 +1,4 @@
-"""Who registers here is found by programs that look into etcd, in each form; nothing of it comes back."""
+"""Registrations are exported to etcd in every format, and exported keys are never imported again."""
 
 import base64
 import json
@@ -17,7 +17,7 @@ WEB_A = {"/skydns/local/service/web/rollcall-a": {"host": "10.0.0.1", "port": 80
 
 
 def there(etcd):
-    """{key: value} without what a cluster keeps for itself."""
+    """Returns etcd's contents as {key: value}, without the cluster's internal keys."""
     found = json.loads(etcd.ctl("get", "", "--from-key", "--write-out=json")).get("kvs", [])
     pairs = {base64.b64decode(kv["key"]).decode(): base64.b64decode(kv["value"]).decode() for kv in found}
     return {key: json.loads(value) if value.startswith("{") else value for key, value in pairs.items()
@@ -31,7 +31,7 @@ def becomes(etcd, expected):
 def test_each_form_is_written_and_never_read(server):
     with Etcd() as etcd:
         etcd.ctl("put", "/svc/db/main", "10.0.0.3:83")
-        db = {"/svc/db/main": "10.0.0.3:83"}  # of others: it is left alone, and not written again
+        db = {"/svc/db/main": "10.0.0.3:83"}  # a third-party key: neither modified nor exported again
         s = server(options={"etcd.endpoints": etcd.endpoints, "etcd.export": FORMS, "etcd.import": FORMS,
                             "store.type": "sqlite",
                             "store.path": "{folder}/registry.db", "dns.ttl": "5s"})
@@ -45,7 +45,7 @@ def test_each_form_is_written_and_never_read(server):
         assert s.call("DEREGISTER", "web", "a")
         becomes(etcd, db)
         assert s.ask("web.service.local", "A") == []
-    s.call("REGISTER", "web", "10.0.0.1", "80")  # without etcd
+    s.call("REGISTER", "web", "10.0.0.1", "80")  # etcd has been stopped
     assert s.ask("web.service.local", "A") == ["10.0.0.1"]
 
 

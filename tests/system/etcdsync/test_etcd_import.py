@@ -1,5 +1,4 @@
-"""Keys that others write to etcd: found by their names within the put, gone with their leases, whatever the store
-is."""
+"""Import of third-party etcd keys: an instance appears when its key is written and disappears with its etcd lease."""
 
 import json
 import socket
@@ -56,7 +55,7 @@ def test_each_form_is_found(importer, etcd, store):
 def test_no_name_is_denied_before_all_is_read(importer, etcd):
     etcd.ctl("put", "/svc/web/a", "10.0.0.1:80")
     s = importer()
-    assert s.ask("web.service.local", "A") == ["10.0.0.1"]  # the first question after the start
+    assert s.ask("web.service.local", "A") == ["10.0.0.1"]  # the first query after startup
 
 
 def test_without_etcd_the_rest_is_served(server):
@@ -107,7 +106,7 @@ def test_it_is_checked(importer, etcd):
 
 
 def test_a_restart_goes_on_where_it_was(importer, etcd):
-    """Who passed its checks a moment ago is served until they have failed anew."""
+    """A recently healthy instance is served until its checks fail."""
     with socket.create_server(("127.0.0.1", 0)) as backend:
         s = importer(f"[service web]\ncheck = tcp://:{backend.getsockname()[1]} interval=10m fall=3\n",
                      **{"store.type": "sqlite", "store.path": "{folder}/registry.db"})
@@ -128,7 +127,7 @@ def test_who_takes_the_place_of_a_server_has_it_at_once(server, etcd):
 
 
 def test_without_etcd_nobody_takes_the_place_of_who_has_it(importer, etcd):
-    """Nor ends a lease while it waits; and meanwhile the registry, which another process has, changes in none."""
+    """While the new process waits for etcd, no lease expires and neither process changes the registry."""
     etcd.ctl("put", "/svc/web/a", "10.0.0.1:80")
     s = importer(**{"registry.session_grace": "1s", "store.type": "sqlite", "store.path": "{folder}/registry.db",
                     "dns.listen": f"127.0.0.1:{free_port()}", "registry.listen": f"127.0.0.1:{free_port()}",
@@ -166,7 +165,7 @@ def test_a_cluster_has_it_once(cluster):
 
 
 def test_the_nodes_share_it(cluster):
-    """One of them registers all, but is not to run all checks."""
+    """One node imports all instances, but the health checks must be distributed."""
     import etcd3
     c = cluster(nodes=2, options={"etcd.import": IMPORT})
     host, port = c.etcd.endpoints.split(":")
@@ -187,7 +186,7 @@ def test_who_leads_next_goes_on(cluster):
     c.etcd.ctl("put", "/svc/web/a", "10.0.0.1:80")
     c.etcd.ctl("put", "/svc/web/b", "10.0.0.2:80")
     c.wait_answer("web", ["10.0.0.1", "10.0.0.2"])
-    for node in c.nodes:  # one of them leads
+    for node in c.nodes:  # including the leader
         node.stop()
     c.etcd.ctl("del", "/svc/web/a")
     c.etcd.ctl("put", "/svc/web/c", "10.0.0.3:80")

@@ -1,5 +1,4 @@
-"""Programs on etcd's own client for Go, as tutorials write them, are found by DNS without a change, and find there who
-registers here."""
+"""Import and export interoperate with typical programs that use etcd's Go client."""
 
 import json
 import os
@@ -13,7 +12,7 @@ from http_client import register
 from waiting import wait_until
 
 pytestmark = [pytest.mark.xdist_group("registrar"), pytest.mark.about_others,
-              pytest.mark.seconds(900)]  # the client alone is 70 seconds of compiling
+              pytest.mark.seconds(900)]  # compiling the client takes 70 seconds
 GO = "/usr/share/gocode"
 if shutil.which("go") is None or not os.path.isdir(f"{GO}/src/go.etcd.io/etcd/clientv3"):
     pytest.skip("apt-get install golang-go golang-etcd-server-dev", allow_module_level=True)
@@ -31,7 +30,7 @@ def program(tmp_path_factory):
 
 @pytest.fixture
 def registrar(program, tmp_path):
-    """Runs tests/system/etcdsync/registrar.go; gives its process and the lines that it has printed."""
+    """Runs registrar.go, and returns the process and a function that reads its output lines."""
     running = []
 
     def run(*args):
@@ -63,7 +62,7 @@ def test_tutorials_work_unchanged(server, registrar):
 
 
 def test_they_find_who_registers_here(server, registrar, tmp_path):
-    """By each of the ways to register."""
+    """Covers the registration protocol, HTTP and service files."""
     with etcd_server.Etcd() as etcd:
         file = tmp_path / "services.d" / "web.json"
         file.parent.mkdir()

@@ -1,5 +1,4 @@
-"""Several clusters with the same domain: names of the others lie inside ours, and each helps out where a service has
-nobody."""
+"""Cross-cluster failover. The clusters use the same domain, and each appears in the others as a subdomain."""
 
 import json
 import subprocess
@@ -17,8 +16,8 @@ DOMAIN = "service.local"
 
 
 class Clusters:
-    """Three, dc1 to dc3, each of one server, which know each other by their ports. Each asks the two others, in their
-    order. Nobody may have questions about other domains forwarded."""
+    """Three single-server clusters, dc1 to dc3. Each fails over to the other two in order. General forwarding is denied
+    to the test's clients."""
 
     def __init__(self, make):
         self.ports = free_ports(3)
@@ -47,33 +46,33 @@ def test_a_service_is_found_where_it_is(clusters):
     dc1, dc2, dc3 = clusters.servers
     dc2.call("REGISTER", "web", "10.2.0.1", 80, "ID", "a2")
     dc3.call("REGISTER", "web", "10.3.0.1", 80, "ID", "a3", "TAG", "v1")
-    # a part of our domain
+    # Each remote cluster is a subdomain.
     assert dc1.ask("web.dc2.service.local") == ["10.2.0.1"] and dc1.ask("web.dc3.service.local") == ["10.3.0.1"]
-    # nobody here: in order, under the name that was asked for
+    # Without a local instance, the clusters are tried in order and the query name is preserved.
     answer = dc1.query("wEb.service.local", use_edns=0)
     assert [str(r) for r in answer.answer] == ["wEb.service.local. 5 IN A 10.2.0.1"]
     assert reason(answer) == "no local instance: failover to dc2.service.local" and "ra" not in flags(answer)
-    # a name that has addresses there is never denied, whatever is asked for
+    # A name that has remote addresses is not NXDOMAIN for any type.
     answer = dc1.query("web.service.local", "AAAA", use_edns=0)
     assert answer.rcode() == dns.rcode.NOERROR and not answer.answer
     assert reason(answer) == "no local instance: failover to dc2.service.local"
     assert dc1.query("web.service.local", "HTTPS").rcode() == dns.rcode.NOERROR
-    assert dc1.ask("v1.web.service.local") == []  # a tag of a service that is not known here
+    assert dc1.ask("v1.web.service.local") == []  # a tag of a service that is unknown locally
     assert dc1.dns.dig("+short", "SRV", "_web._tcp.service.local") == "0 1 80 a2.web.dc2.service.local.\n"
     assert dc1.ask("a2.web.dc2.service.local", tcp=True) == ["10.2.0.1"]
-    # somebody is back here
+    # A local instance takes precedence.
     dc1.call("REGISTER", "web", "10.1.0.1", 80, "ID", "a1")
     assert dc1.ask("web.service.local") == ["10.1.0.1"]
     dc1.call("DRAIN", "web", "a1")
     assert dc1.ask("web.service.local") == ["10.2.0.1"]
     assert dc1.ask("v1.web.service.local", tcp=True) == ["10.3.0.1"]
-    # the name of a cluster is no service's
+    # A cluster name cannot be used as a service name.
     with pytest.raises(Exception, match="domain of another cluster"):
         dc1.call("REGISTER", "dc2", "10.1.0.1", 80)
 
 
 def test_a_query_over_http_says_who_is_asked(clusters):
-    """It cannot ask them itself, and must not wait for what nobody builds."""
+    """The endpoint cannot query other clusters, and must not wait for a response that is never built."""
     dc1 = clusters.servers[0]
     dc1.call("REGISTER", "web", "10.1.0.1", 80, "ID", "a1")
     dc1.call("DRAIN", "web", "a1")

@@ -1,4 +1,4 @@
-"""Questions outside the domains: they go to upstreams, and what comes back is what the upstream said."""
+"""Forwarding of out-of-zone queries to upstreams."""
 
 import itertools
 import os
@@ -31,7 +31,7 @@ def counter(s, name, section="forward"):
 
 
 def forwarding(server, *upstreams, **options):
-    """With time enough for an upstream in this program. Who counts its questions wants `forward__tries=1`."""
+    """Starts a forwarder with a generous timeout. Pass `forward__tries=1` to count upstream queries reliably."""
     options = {key.replace("__", "."): value for key, value in options.items()}
     return server(options={"forward.upstreams": ",".join(u.address for u in upstreams), "forward.timeout": "20s",
                            **options})
@@ -89,7 +89,7 @@ def test_an_upstream_that_asks_us_in_turn_is_noticed(server):
     with Upstream() as u:
         s = forwarding(server, u, forward__timeout="1s")
         u.behave = s.dns.exchange
-        # a test that the machine is too busy for is repeated after half a minute
+        # A loop probe that times out on a busy machine is retried after 30 seconds.
         wait_until(lambda: s.dns.rcode(next(names)) == "REFUSED", deadline=90)
         assert "forwarding_loop" in str(s.call("INFO", "forward"))
 
@@ -139,7 +139,7 @@ def test_a_truncated_answer_is_asked_again_over_tcp(server):
 
 
 def test_answers_over_tcp_come_when_they_come(server):
-    """A slow name does not hold up those behind it, and a client that has asked all may stop writing."""
+    """A slow query does not block later ones, and the client may half-close the connection."""
     gate = threading.Event()
 
     def behave(query):
@@ -179,7 +179,7 @@ def test_upstreams_that_fail_are_servfail_and_say_why(server):
         numbers = itertools.count()
 
         def fails_in_time():
-            """it is told after half a second"""
+            """SERVFAIL arrives after the 500 ms timeout"""
             begin = time.monotonic()
             answer = s.query(f"n{next(numbers)}.example.org", use_edns=0)
             assert answer.rcode() == dns.rcode.SERVFAIL and extended_error(answer)[0] == 22
@@ -228,10 +228,9 @@ def test_a_thousand_clients_with_one_question_are_one_query(server):
 
 
 def test_answers_of_others_are_never_believed(server):
-    """The upstream itself sends what an attacker could: other ids, other questions, and the same from other ports and
-    addresses."""
+    """The upstream simulates an attacker, using wrong IDs, questions, source ports and source addresses."""
     def forge(query):
-        if query.transport == "tcp":  # many wrong answers, and it asks like this
+        if query.transport == "tcp":  # the server switches to TCP after many unmatched responses
             return found(query)
         good = found(query, "198.51.100.66").to_wire()
         other = found(dns.message.make_query("other.example", "A", id=query.id), "198.51.100.66").to_wire()
@@ -251,7 +250,7 @@ def test_answers_of_others_are_never_believed(server):
 
 
 def test_a_flood_of_forged_answers_goes_nowhere(server):
-    """100,000 answers from the upstream's own address and port, with all ids but the right one first."""
+    """Sends 100,000 forged responses from the upstream's address and port, trying all wrong IDs first."""
     def flood(query):
         if query.transport == "tcp":
             return found(query)
@@ -309,8 +308,7 @@ def test_a_reload_changes_upstreams_and_loses_no_question(server):
 
 
 def test_the_systems_upstreams_are_found_and_followed(server, tmp_path):
-    """resolv.conf names no ports, so this needs port 53 of loopback addresses. It often is a link to what others
-    write."""
+    """Needs port 53, because resolv.conf cannot specify ports. The file is a symlink, as on many systems."""
     try:
         first, second = Upstream(host="127.0.0.61", port=53), \
             Upstream(lambda q: found(q, "10.9.9.9"), host="127.0.0.62", port=53)
@@ -336,8 +334,7 @@ def test_a_server_never_asks_itself(server):
 
 @pytest.mark.parametrize("dies", [False, True], ids=["silent", "killed"])
 def test_local_names_do_not_wait_for_dead_upstreams(server, dies):
-    """Outside names pour in, and the upstream is silent, or is killed meanwhile: they fail in their time, and local
-    names are answered at once."""
+    """Local names are answered promptly while a flood of forwarded queries is timing out."""
     with Upstream(found if dies else silent) as u:
         s = forwarding(server, u, forward__timeout="1s")
         s.call("REGISTER", "web", "10.0.0.1", 80)
@@ -359,9 +356,9 @@ def test_local_names_do_not_wait_for_dead_upstreams(server, dies):
 
 
 def test_unbound_as_the_upstream(server):
-    """What a real resolver says arrives whole, by UDP and TCP."""
+    """Responses from a real resolver are relayed intact over UDP and TCP."""
     unbound = Tool("unbound")
-    with Upstream() as port:  # a free one
+    with Upstream() as port:  # only to find a free port
         address, number = port.address, port.address.split(":")[1]
     s = server(options={"forward.upstreams": address}, files={})
     records = "".join(f'  local-data: "many.example. 60 IN TXT \\"{i:03} {"x" * 100}\\""\n' for i in range(100))

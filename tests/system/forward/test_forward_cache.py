@@ -1,4 +1,4 @@
-"""Answers of upstreams are kept as long as they say, and longer when nobody answers and that is wanted."""
+"""The forwarding cache: TTLs, negative caching and serve-stale."""
 
 import struct
 import time
@@ -40,7 +40,7 @@ def test_names_that_do_not_exist(server):
 
     with Upstream(nobody) as u:
         s = server(options={"forward.upstreams": u.address, **ONCE})
-        assert s.query(NAME).authority[0].ttl == 300  # as it came
+        assert s.query(NAME).authority[0].ttl == 300  # the first response is relayed unchanged
         for _ in range(10):
             answer = s.query(NAME)
             assert answer.rcode() == dns.rcode.NXDOMAIN and 50 <= answer.authority[0].ttl <= 60
@@ -65,7 +65,7 @@ def test_stale_answers_when_nobody_answers(server):
         assert extended_error(answer)[0] == 3 and ttl(answer) == 30 and answer.answer
 
         def is_prompt():
-            """nobody waits again so soon"""
+            """the next stale response is immediate"""
             begin = time.monotonic()
             assert extended_error(s.query(NAME, use_edns=0))[0] == 3
             return time.monotonic() - begin < 1

@@ -1,5 +1,4 @@
-"""A real gRPC server (python3-grpcio) with the health protocol. Its messages are two bytes each, so nothing has to be
-generated."""
+"""A gRPC health server (python3-grpcio). The messages are simple enough to encode without generated code."""
 
 from concurrent import futures
 
@@ -11,7 +10,7 @@ SERVING, NOT_SERVING = 1, 2
 
 
 class HealthTarget:
-    """services: name -> status; "" is the server as a whole. Without `has_health` it has another service only."""
+    """`services` maps names to statuses; "" is the whole server. `has_health=False` omits the health service."""
 
     def __init__(self, services=None, certificate=None, has_health=True):
         self.services = services or {"": SERVING}

@@ -1,4 +1,4 @@
-"""Health checks over the network and by reports: what leaves DNS, when, and what comes back."""
+"""Network and TTL health checks, and their effect on DNS responses."""
 
 import socket
 import subprocess
@@ -20,8 +20,7 @@ def target():
 
 
 def patient(check):
-    """With time enough for a target in this program, which has to share it; what is wrong is told at once all the
-    same."""
+    """Adds a generous timeout, because the target shares this process with the test."""
     return check if check.startswith("ttl") or "timeout=" in check else f"{check} timeout=20s"
 
 
@@ -197,7 +196,7 @@ def test_deregistered_is_not_probed_again(server, target):
     wait_state(s, "passing")
     s.call("DEREGISTER", "web", "a")
     target.paths.clear()
-    stays(lambda: len(target.paths) <= 1, 0.5)  # one may have been under way
+    stays(lambda: len(target.paths) <= 1, 0.5)  # one probe may have been in flight
 
 
 def test_remove_deregisters_what_stays_critical(server, target):
@@ -270,7 +269,7 @@ def test_https_with_a_ca_file(server, certificate):
         assert check(s, "web", "a") == ("passing", "HTTP 200")
 
 
-# ── the service's own check ──
+# ── checks configured per service ──
 
 
 def test_check_of_the_service_section(server, target):
@@ -290,7 +289,7 @@ def test_reload_changes_the_check_of_the_service(server, target):
     s.write("rollcalld.conf", "[service web]\ncheck = http:///new interval=100ms timeout=20s\n")
     s.signal(1)
     wait_until(lambda: "/new" in target.paths, what="the new check is made")
-    assert s.ask(WEB) == ["127.0.0.1"]  # a reload takes nobody out
+    assert s.ask(WEB) == ["127.0.0.1"]  # the instance stays in DNS during the reload
 
 
 # ── many ──

@@ -1,4 +1,4 @@
-"""grpc checks against a real server of gRPC."""
+"""gRPC health checks against a real gRPC server."""
 
 import subprocess
 

@@ -1,4 +1,4 @@
-"""Checks by scripts: only those of the local configuration, and nothing of them left behind."""
+"""Script checks: only configured scripts run, and they leave no processes behind."""
 
 import os
 import signal
@@ -8,7 +8,7 @@ from waiting import TIMEOUT_S, wait_until
 
 
 def script_server(server, scripts, more=""):
-    """A server with [script NAME] sections; `scripts`: {name: shell text}. The files are NAME.sh in its folder."""
+    """Starts a server with a [script NAME] section and a NAME.sh for each entry of {name: shell code}."""
     config = more + "".join(f"[script {name}]\ncommand = {{folder}}/{name}.sh\ntimeout = 5m\n" for name in scripts)
     s = server(config=config, files={f"{name}.sh": "" for name in scripts}, options={"server.log_level": "debug"})
     for name, text in scripts.items():
@@ -17,7 +17,7 @@ def script_server(server, scripts, more=""):
 
 
 def write_script(s, name, text):
-    """Replaced as a whole, so that a probe never runs half of it."""
+    """Replaces the script atomically, so that a probe never runs a partial file."""
     path = s.write(f"{name}.new", f"#!/bin/sh\n{text}\n")
     os.chmod(path, 0o755)
     os.rename(path, s.path(f"{name}.sh"))

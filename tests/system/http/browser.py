@@ -1,5 +1,4 @@
-"""A headless Chromium for one test, driven through ChromeDriver (the WebDriver protocol of the W3C, of which a test
-needs little).
+"""A minimal W3C WebDriver client that drives headless Chromium through ChromeDriver.
 
     with Browser() as b:
         b.open("http://127.0.0.1:8500/")
@@ -22,7 +21,7 @@ CHROMIUM = shutil.which("chromium")
 DRIVER = shutil.which("chromedriver")
 FLAGS = ["--headless", "--disable-gpu", "--disable-quic", "--no-first-run", "--disable-background-networking",
          "--disable-component-update", "--disable-sync", "--hide-scrollbars"]
-ELEMENT = "element-6066-11e4-a52e-4f735466cecf"  # the key of an element in the protocol
+ELEMENT = "element-6066-11e4-a52e-4f735466cecf"  # WebDriver's key for element references
 READY = "started successfully on port "
 
 
@@ -37,7 +36,7 @@ class Browser:
         self.session = ""
 
     def __enter__(self):
-        # A session of its own, so that whatever the driver starts can be ended with it.
+        # A new session allows killing the driver together with its children.
         self.driver = subprocess.Popen([DRIVER, "--port=0"], stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
                                        text=True, start_new_session=True, env={**os.environ, "HOME": self.folder})
         try:
@@ -90,11 +89,11 @@ class Browser:
         self._call("POST", "/url", {"url": url})
 
     def run(self, script, *args):
-        """The value that the body of a function returns; a promise is waited for."""
+        """Runs a JavaScript function body and returns its result, awaiting a promise."""
         return self._call("POST", "/execute/sync", {"script": script, "args": list(args)})
 
     def texts(self, selector):
-        """What can be seen of each element."""
+        """Returns the text of each visible matching element."""
         return self.run("return [...document.querySelectorAll(arguments[0])].filter(e => e.offsetParent).map(e => "
                         "e.innerText)", selector)
 
@@ -111,7 +110,7 @@ class Browser:
         return wait_until(condition, deadline, what)
 
     def errors(self):
-        """What the console has complained about since the last call."""
+        """Returns the console errors since the last call."""
         return [entry["message"] for entry in self._call("POST", "/se/log", {"type": "browser"})
                 if entry["level"] == "SEVERE"]
 

@@ -1,6 +1,5 @@
-"""What Consul 1.10.12 answered, asked again: tests/system/http/consul-1.10-http.txt is a recording of requests and
-replies, played here in its order. A reply must have the status, the headers, and JSON with the same keys and types.
-What differs on purpose stands in DIFFERENCES, and in the manual, rollcall-http(7)."""
+"""Replays consul-1.10-http.txt, a recording of Consul 1.10.12. Each response must have the same status, headers, JSON
+keys and JSON types. DIFFERENCES and rollcall-http(7) list the intentional differences."""
 
 import http.client
 import json
@@ -11,18 +10,18 @@ from waiting import TIMEOUT_S
 
 RECORDING = os.path.join(os.path.dirname(os.path.abspath(__file__)), "consul-1.10-http.txt")
 
-# What a client sees that is not as Consul has it: (path of the request, place in the reply).
+# Intentional differences from Consul: (request path, location in the response).
 DIFFERENCES = {
-    ("/v1/catalog/services", "consul"),  # Consul is a service of itself
-    ("/v1/catalog/node/ext1", "Services/*/TaggedAddresses"),  # only with an address of its own; here all have one
-    ("/v1/nosuch", "header content-type"),  # later versions say in a text that there is no such path
+    ("/v1/catalog/services", "consul"),  # Consul lists itself as a service
+    ("/v1/catalog/node/ext1", "Services/*/TaggedAddresses"),  # Consul omits it without a service address
+    ("/v1/nosuch", "header content-type"),  # later Consul versions also send an error text
 }
-# Of the transfer, not of the interface.
+# Transport headers, which are not part of the API.
 TRANSFER = {"content-length", "transfer-encoding", "date", "connection"}
 
 
 def exchanges():
-    """[(method, target, body, status, headers, reply)] of the recording; reply None: it was left out."""
+    """Parses the recording into [(method, target, body, status, headers, reply)]. An omitted reply is None."""
     out, request, reply = [], [], []
 
     def add():
@@ -57,7 +56,7 @@ def kind(value):
 
 
 def differences(want, got, path, place=""):
-    """Each place where the two have other keys or other types. Lists are compared by their first elements."""
+    """Lists the differences in keys, types and list lengths. List elements are paired by ID."""
     if any((path, place) == d or (d[0] == path and re.fullmatch(d[1].replace("*", "[^/]+"), place))
            for d in DIFFERENCES):
         return []
@@ -112,7 +111,7 @@ def test_each_reply_has_consuls_status_headers_keys_and_types(server):
     wrong, index = [], "1"
     for method, target, body, status, headers, want in exchanges():
         path = target.partition("?")[0]
-        if "index=25" in target or "index=21" in target:  # recorded indexes; waits have tests of their own
+        if "index=25" in target or "index=21" in target:  # recorded indexes; blocking is tested elsewhere
             target = re.sub(r"index=\d+&wait=\w+", f"index={index}&wait=10ms", target)
         got_status, got_headers, got = ask(connection, method, target, body)
         index = got_headers.get("x-consul-index", index)

@@ -1,4 +1,4 @@
-"""Metrics, readiness, and the registry in the forms in which Prometheus and Envoy ask for it."""
+"""Metrics, readiness, and service discovery for Prometheus and Envoy."""
 
 import json
 import os
@@ -74,7 +74,7 @@ def test_targets_for_prometheus(server):
 
 
 def unpacked_prometheus():
-    """Debian's package starts a server when it is installed, so it is only unpacked."""
+    """Finds Prometheus. The Debian package is only unpacked, because installing it would start a server."""
     tools = os.environ.get("ROLLCALL_TEST_TOOLS")
     found = shutil.which("prometheus", path=f"{tools}/usr/bin" if tools else None)
     if found is None:
@@ -142,11 +142,11 @@ def test_envoy_discovers_endpoints(server):
         (1, [({"address": "10.0.0.6", "port_value": 80}, "UNHEALTHY", 1)])]
     assert (nobody["cluster_name"], nobody["endpoints"]) == ("nobody", [])
     assert discover(s, ["web", "nobody"], reply["version_info"])[0] == 304
-    assert discover(s, ["web"], reply["version_info"])[0] == 200  # another question
+    assert discover(s, ["web"], reply["version_info"])[0] == 200  # a different set of resources
     s.call("DRAIN", "web", "a")
     status, reply = discover(s, ["web", "nobody"], reply["version_info"])
     assert reply["resources"][0]["endpoints"][0]["lb_endpoints"][0]["health_status"] == "DRAINING"
-    assert discover(s, ["web", "nobody", "WEB"])[0] == 400  # or a small request could ask for gigabytes
+    assert discover(s, ["web", "nobody", "WEB"])[0] == 400  # duplicates would allow huge responses
     assert discover(s, [])[0] == 400 and ask(s, "POST", "/v3/discovery:endpoints", "{")[0] == 400
 
 

@@ -1,4 +1,4 @@
-"""GET /v1/events: snapshots, changes, resumption, and what thousands of readers cost."""
+"""GET /v1/events: snapshots, changes, resumption, and resource use with thousands of clients."""
 
 import socket
 import time
@@ -45,7 +45,7 @@ def test_a_stream_goes_on_where_it_was(server):
         s.call("REGISTER", "db", "10.0.0.6", 5432 + i)
     # the history does not reach back that far
     assert EventStream(s, last_event_id=stream.id).until_live()[0] == "reset"
-    assert EventStream(s, last_event_id=2 ** 63 - 1).until_live()[0] == "reset"  # of another life of the server
+    assert EventStream(s, last_event_id=2 ** 63 - 1).until_live()[0] == "reset"  # an ID from another server run
 
 
 def test_a_stream_of_one_service_sleeps_while_others_change(server):
@@ -108,9 +108,9 @@ def test_thousands_of_streams_cost_nothing_while_nothing_changes(server):
     assert resident_kb(s.pid) - before_kb < scaled_kb(s.pid, 20 * n)
 
     def is_quiet():
-        """two seconds take a tenth of a second of the processor"""
+        """the server uses at most 0.1 s of CPU time in 2 s"""
         ticks = cpu_ticks(s.pid)
-        time.sleep(2)  # the event is that nothing happens
+        time.sleep(2)  # measurement period
         return cpu_ticks(s.pid) - ticks <= 10
 
     sometimes(is_quiet)
@@ -126,7 +126,7 @@ def test_thousands_of_streams_cost_nothing_while_nothing_changes(server):
 
 
 def drain(reader):
-    """What came until now: head and snapshot."""
+    """Reads and discards the headers and the snapshot."""
     got = b""
     while b"event: live" not in got or not got.endswith(b"\n\n\r\n"):
         got += reader.recv(4096)

@@ -1,5 +1,4 @@
-"""HTTP with the clients that people have: curl, Python's consul (Debian's python3-consul), the npm packages for
-Consul."""
+"""The HTTP API with real clients: curl, python3-consul and the npm packages for Consul."""
 
 import json
 import os
@@ -62,7 +61,7 @@ print(c.health.service("web", index={index}, wait="30s")[1][0]["Service"]["Addre
                                text=True)
     wait_until(lambda: client.rollcall.redis().info("http")["http_waiting"] == 1)
     client.agent.service.register("api", address="10.0.0.8", port=80)
-    assert client.rollcall.redis().info("http")["http_waiting"] == 1  # who waits for one service sleeps on
+    assert client.rollcall.redis().info("http")["http_waiting"] == 1  # another service does not wake the query
     client.agent.service.register("web", address="10.0.0.9", port=80)
     assert waiting.communicate(timeout=TIMEOUT_S)[0] == "10.0.0.9\n"
 

@@ -1,5 +1,4 @@
-"""HTTP at several nodes that share a registry: each is an agent of its own, as Consul's clients expect, and all know
-everything."""
+"""The HTTP API in a cluster. Each node acts as a separate Consul agent, and all share one catalog."""
 
 import concurrent.futures
 import json
@@ -34,7 +33,7 @@ def test_each_node_is_an_agent_of_one_catalog(cluster):
 
 
 def test_each_agent_has_ids_of_its_own(cluster):
-    """Spring's clients call themselves NAME-PORT, on each host."""
+    """Spring clients use the same ID, NAME-PORT, on every host."""
     c = cluster(nodes=2)
     for _ in range(2):
         for i, node in enumerate(c):
@@ -49,7 +48,7 @@ def test_each_agent_has_ids_of_its_own(cluster):
 
 
 def test_two_agents_that_take_one_id_at_the_same_time(cluster):
-    """Neither knows of the other yet when it decides what the instance is called in the registry they share."""
+    """Each node chooses the registry ID before it has seen the other's registration."""
     c = cluster(nodes=2)
     with concurrent.futures.ThreadPoolExecutor(2) as pool:
         for n in range(50):

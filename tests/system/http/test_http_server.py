@@ -1,4 +1,4 @@
-"""The HTTP server itself: who may ask, how much, how long; and what a client sees that breaks the rules."""
+"""The HTTP server: access control, limits, timeouts and invalid requests."""
 
 import concurrent.futures
 import http.client
@@ -36,7 +36,7 @@ def test_a_token_may_do_what_its_line_says(server, tmp_path):
             for name in ("web", "db", "nobody")] == [200, 403, 200]
     assert ask(s, "GET", "/v1/health/service/db", headers={"Authorization": "Bearer deploy-12345"})[0] == 200
     assert ask(s, "GET", "/v1/health/service/db?token=deploy-12345")[0] == 200
-    assert list(json.loads(ask(s, "GET", "/v1/catalog/services")[2])) == ["web"]  # what it may read
+    assert list(json.loads(ask(s, "GET", "/v1/catalog/services")[2])) == ["web"]  # only readable services
     assert ask(s, "PUT", "/v1/agent/service/deregister/db", token="deploy-12345")[0] == 403
     assert ask(s, "GET", "/v1/agent/service/db")[0] == 403
 
@@ -69,7 +69,7 @@ def test_an_address_beyond_the_loopback_needs_tokens(server):
 # ── TLS ──
 
 def certificates(folder):
-    """A CA, and a certificate for 127.0.0.1 signed by it, for both sides."""
+    """Creates a CA and a certificate for 127.0.0.1 that both the client and the server use."""
     def run(*args):
         return subprocess.run(["openssl", *args], cwd=folder, check=True, capture_output=True, timeout=TIMEOUT_S)
 
@@ -135,7 +135,7 @@ def test_what_is_too_large_or_malformed(server):
 
 
 def test_what_a_proxy_may_read_in_another_way_is_refused(server):
-    """A second request hides in what is a body for one reader and none for the other."""
+    """Ambiguous framing could hide a second request from a proxy."""
     s = server()
     put = b"PUT /v1/agent/service/register HTTP/1.1\r\n"
     hidden = b"GET /v1/status/leader HTTP/1.1\r\nHost: x\r\n\r\n"
@@ -149,7 +149,7 @@ def test_what_a_proxy_may_read_in_another_way_is_refused(server):
                 while part := c.recv(65536):
                     reply += part
             except ConnectionResetError:
-                pass  # it is closed with the rest unread
+                pass  # the server closed the connection with unread data
         assert reply.startswith(b"HTTP/1.1 400 ") and reply.count(b"HTTP/1.1 ") == 1, reply
 
 
@@ -172,10 +172,10 @@ def test_a_page_of_another_site_changes_nothing(server):
 
 
 def test_a_browser_is_told_where_a_page_is_from(server, tmp_path):
-    """An image's address, and a name that its owner has pointed to this server after the page was loaded."""
+    """Covers request forgery through an image URL, and DNS rebinding."""
     s = server()
     register(s, "web")
-    browser = {"User-Agent": "Mozilla/5.0 (X11; Linux x86_64)"}  # over plain HTTP it does not send Sec-Fetch-Site
+    browser = {"User-Agent": "Mozilla/5.0 (X11; Linux x86_64)"}  # no Sec-Fetch-Site over plain HTTP
     assert ask(s, "GET", "/v1/agent/service/deregister/web", headers=browser)[0] == 403
     drain = "/v1/instances/web/10-0-0-1-80?drain=yes"
     for origin in ("http://evil.example:8500", "http://1.evil.example", "null"):
@@ -193,7 +193,7 @@ def test_a_browser_is_told_where_a_page_is_from(server, tmp_path):
 
 
 def test_a_name_that_a_stranger_may_own_reads_nothing(server, tmp_path):
-    """A page of evil.example whose name leads here since it was loaded is of the same origin for the browser."""
+    """After DNS rebinding, a browser treats this server as the origin of a page from evil.example."""
     s = server(options={"http.allowed_hosts": "example.com", "server.id": "node1.prod.example.net"})
     port = s.http.rsplit(":", 1)[1]
 
@@ -216,7 +216,7 @@ def test_a_name_that_a_stranger_may_own_reads_nothing(server, tmp_path):
     path.write_text(TOKENS)
     path.chmod(0o600)
     s = server(options={"http.tokens": path})
-    # what everybody may read is not for pages of strangers
+    # Anonymous read access does not extend to untrusted host names.
     assert read("evil.example", "/v1/health/service/web") == 421
     assert read("evil.example", "/v1/health/service/web", token="no-such-token") == 403
     assert read("rollcall.example.com", "/v1/health/service/web", token="deploy-12345") == 200
@@ -230,7 +230,7 @@ def test_who_sends_no_whole_request_is_cut(server):
         slow.sendall(b"GET /v1/status/leader HTTP/1.1\r\nHost: x\r\n")
         begin = time.monotonic()
         try:
-            while time.monotonic() - begin < TIMEOUT_S:  # a byte now and then does not help
+            while time.monotonic() - begin < TIMEOUT_S:  # trickling bytes does not reset the timeout
                 slow.sendall(b"X")
                 slow.settimeout(0.1)
                 try:
@@ -266,7 +266,7 @@ def test_many_large_bodies_do_not_take_all_memory(server):
     with connect(s) as one_more:
         one_more.sendall(large + b" ")
         assert one_more.recv(1000).startswith(b"HTTP/1.1 503 ")
-    assert register(s, "web") == 200  # small ones are always taken
+    assert register(s, "web") == 200  # small requests are always accepted
     for c in held:
         c.close()
     wait_until(lambda: count(s, "http_connections") == 0)
@@ -280,7 +280,7 @@ def test_many_large_replies_do_not_take_all_memory(server):
         pipe.execute_command("REGISTER", "web", f"10.0.{i // 250}.{i % 250 + 1}", 80)
     pipe.execute()
     held = []
-    for i in range(60):  # each asks for something else, and reads nothing but the status
+    for i in range(60):  # each client requests a different URL and reads only the status
         held.append(connect(s))
         held[-1].sendall(f"GET /v1/health/service/web?other={i} HTTP/1.1\r\nHost: x\r\n\r\n".encode())
         if held[-1].recv(12) == b"HTTP/1.1 503":
@@ -321,10 +321,10 @@ def test_who_sends_nothing_more_gets_its_reply(server):
     body = json.dumps({"Name": "api", "Port": 80})
     requests = {f"GET /v1/health/service/web?index={index}&wait=60s HTTP/1.1\r\nHost: x\r\n\r\n": b'"web"',
                 f"PUT /v1/agent/service/register HTTP/1.1\r\nHost: x\r\nContent-Length: {len(body)}\r\n\r\n{body}": b"",
-                # built when asked for
+                # This response is built lazily.
                 "GET /v1/query?name=web.service.local HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n": b'"NOERROR"',
                 "GET /v1/catalog/services?consistent HTTP/1.1\r\nHost: x\r\n\r\n": b'"web"'}
-    with connect(s):  # another one, which the library looks at first
+    with connect(s):  # an idle connection that the HTTP library processes first
         for request, expected in list(requests.items()) * 20:
             with connect(s) as c:
                 c.sendall(request.encode())
@@ -356,11 +356,11 @@ def test_the_end_of_a_guard_wakes_who_waits(server):
         register(s, "web", ID=i, Check={"TTL": "1h", "Status": "passing"})
     assert ask(s, "PUT", "/v1/agent/check/fail/service:a")[0] == 200
     _, headers, text = ask(s, "GET", "/v1/health/service/web?passing")
-    assert len(json.loads(text)) == 2  # one is too few, so who failed is answered, too
+    assert len(json.loads(text)) == 2  # protection mode includes the failed instance
     _, later, text = ask(s, "GET", f"/v1/health/service/web?passing&index={headers['x-consul-index']}&wait=20s")
     assert [i["Service"]["ID"] for i in json.loads(text)] == ["b"]
     assert int(later["x-consul-index"]) > int(headers["x-consul-index"])
-    for path in ("/v1/health/service/web?passing", "/v1/services/web?"):  # an index of one is one of the other
+    for path in ("/v1/health/service/web?passing", "/v1/services/web?"):  # both endpoints share the index
         begin = time.monotonic()
         ask(s, "GET", f"{path}&index={later['x-consul-index']}&wait=1s")
         assert time.monotonic() - begin >= 1
@@ -374,7 +374,7 @@ def test_who_goes_before_a_list_begins_is_not_counted(server):
     for _ in range(1000):
         with connect(s) as c:
             c.sendall(b"GET /v1/catalog/services?consistent HTTP/1.1\r\nHost: x\r\n\r\n")
-            c.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, b"\1\0\0\0\0\0\0\0")  # a reset
+            c.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, b"\1\0\0\0\0\0\0\0")  # close with RST
     wait_until(lambda: count(s, "http_connections") == 0)
     assert count(s, "http_streams") == 0
 
@@ -389,10 +389,10 @@ def test_the_end_of_the_server_does_not_wait_for_those_who_wait(server):
         s.stop()
 
 
-# ── paths, consistency, and the description ──
+# ── paths, consistency and OpenAPI ──
 
 def test_a_path_that_is_none_is_named_so(server):
-    """As Consul does. A key that nobody has is empty there: scripts take all that `curl -s` prints for its value."""
+    """As in Consul, a missing KV key has an empty body, because scripts use the output of `curl -s` as the value."""
     s = server()
     for path in ("/v1/foo", "/foo"):
         status, headers, text = ask(s, "GET", path)
@@ -417,7 +417,7 @@ def test_the_openapi_description_is_what_is_served(server):
     no_path = ask(s, "GET", "/v1/nosuch")[1]["content-length"]
     for path, operations in description["paths"].items():
         for method in ("GET", "PUT", "POST", "DELETE"):
-            sent = "HEAD" if method == "GET" else method  # the body of a stream has no end
+            sent = "HEAD" if method == "GET" else method  # a GET of a stream would never finish
             status, headers, _ = ask(s, sent, path.replace("{", "").replace("}", ""))
             if method.lower() in operations:
                 assert status != 405, (method, path)

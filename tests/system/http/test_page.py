@@ -1,5 +1,4 @@
-"""The web page in a real browser: headless Chromium through ChromeDriver, and axe-core, which knows what people with a
-screen reader or weak eyes stumble over."""
+"""The web page in headless Chromium, including accessibility checks with axe-core."""
 
 import itertools
 import os
@@ -16,8 +15,8 @@ if browser.CHROMIUM is None or browser.DRIVER is None:
 
 pytestmark = [pytest.mark.seconds(240), pytest.mark.about_others]
 
-PAGE_MAX = 100_000  # bytes of all its files
-SHOWN_MS = 200      # from an event to what is seen
+PAGE_MAX = 100_000  # total size of all files, in bytes
+SHOWN_MS = 200      # maximum delay between an event and its display
 
 
 @pytest.fixture(scope="module")
@@ -28,7 +27,7 @@ def chromium():
 
 @pytest.fixture
 def page(server, chromium):
-    """A server, and its page in the browser."""
+    """Starts a server and opens its page in the browser."""
     s = server()
     s.page = chromium
     chromium.open("about:blank")
@@ -44,7 +43,7 @@ def rows(b):
 
 
 def states(b):
-    """{id: state} of the instances that can be seen."""
+    """Returns {id: state} for the displayed instances."""
     return b.run("return Object.fromEntries([...document.querySelectorAll('.instances li')].map(e => [e.dataset.id, "
                  "e.dataset.state]))")
 
@@ -90,7 +89,7 @@ def test_who_is_in_which_region_and_who_spills_over(server, chromium):
 
 
 def shown_after_ms(page, service):
-    """From the change to the row in the list."""
+    """Returns the delay between a registration and the appearance of its row."""
     b = page.page
     b.run("""window.seen = new Promise((done) => new MutationObserver(() => done(Date.now()))
              .observe(document.querySelector('#services'), {subtree: true, childList: true}))""")
@@ -162,7 +161,7 @@ def test_who_has_no_token_is_asked_once(server, chromium, tmp_path):
 
 
 def frames_ms(b):
-    """How long each frame took while the list is scrolled far and wide."""
+    """Returns the frame durations while the list is scrolled in large jumps."""
     return b.run("""
         const box = document.querySelector('#services'), frames = []; let last = performance.now()
         return new Promise((done) => requestAnimationFrame(function next() {
@@ -194,10 +193,10 @@ def test_a_keyboard_is_enough(page):
     b.wait(lambda: len(rows(b)) == 3)
     b.type("body", "/")
     assert b.run("return document.activeElement.id") == "find"
-    b.type("#find", "\ue015")      # down: into the list
+    b.type("#find", "\ue015")      # the Down key moves the focus to the list
     b.type("#services", "\ue015\ue015")
     b.wait(lambda: b.texts("#service h2") == ["db"])
-    b.type("#services", "\ue010")  # end
+    b.type("#services", "\ue010")  # the End key
     b.wait(lambda: b.texts("#service h2") == ["web"])
 
 
@@ -240,7 +239,7 @@ def test_axe_finds_nothing_serious(page, axe, is_dark, width):
 
 
 def test_a_picture_for_the_readme(page, tmp_path):
-    """ROLLCALL_PICTURE=docs/page.png renews the one that is shown there."""
+    """Set ROLLCALL_PICTURE=docs/page.png to update the screenshot in the README."""
     b = page.page
     others = "auth billing catalogue checkout geo-ip inventory ledger mailer orders pricing search-api sessions".split()
     for net, name in enumerate([*others, "user_service"]):

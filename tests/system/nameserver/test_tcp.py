@@ -32,7 +32,7 @@ def counter(s, name):
 
 @pytest.fixture
 def files():
-    """Many descriptors for this process."""
+    """Raises the file descriptor limit of this process and yields the new limit."""
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (min(hard, 65536), hard))
     yield min(hard, 65536)
@@ -116,7 +116,7 @@ def test_one_address_cannot_have_all_connections(server):
 
 @pytest.mark.skipif(hosts.skip_reason() is not None or os.geteuid() != 0, reason=hosts.skip_reason() or "needs root")
 def test_a_64_of_ipv6_is_one_client(server):
-    """A host has all its addresses. Its cookies are still those of one."""
+    """A single host can use any address in its /64."""
     with contextlib.closing(hosts.Namespace()) as host, host:
         host.run("ip", "link", "set", "lo", "up")
         for address in ("2001:db8::1", "2001:db8::2", "2001:db8::3", "2001:db8:0:1::1"):
@@ -153,7 +153,7 @@ def test_the_one_idle_longest_makes_room(server):
 
 
 def hold(host, port, n, addresses=50):
-    """n connections from many client addresses, none of which says anything."""
+    """Opens n idle connections from many source addresses."""
     sockets = []
     for i in range(n):
         s = socket.socket()

@@ -1,4 +1,4 @@
-"""Many datagrams at once: all are answered, TCP is not forgotten meanwhile, and afterwards the worker sleeps again."""
+"""A UDP burst is answered completely and does not starve TCP. The worker then becomes idle again."""
 
 import signal
 import socket
@@ -9,18 +9,18 @@ import dns.message
 from dns_client import split_address
 from waiting import TIMEOUT_S, stays, wait_until
 
-SOCKETS, EACH = 5, 80  # together they fit a receive buffer of 208 KiB, Linux' default limit
+SOCKETS, EACH = 5, 80  # the total fits Linux's default receive buffer of 208 KiB
 
 
 def cpu_ticks(pid):
-    """Of all threads, in ticks of 10 ms."""
+    """Returns the CPU time of all threads, in ticks of 10 ms."""
     with open(f"/proc/{pid}/stat", encoding="ascii") as f:
         fields = f.read().rsplit(")", 1)[1].split()
     return int(fields[11]) + int(fields[12])
 
 
 def burst(s, sockets, query):
-    """Queues the questions while the server stands still, so that it finds all of them at once; one more by TCP."""
+    """Queues the UDP queries and one TCP query while the server is suspended. Returns the TCP socket."""
     s.signal(signal.SIGSTOP)
     for i, client in enumerate(sockets):
         for k in range(EACH):
@@ -32,8 +32,8 @@ def burst(s, sockets, query):
 
 
 def hear(client, ids, query):
-    """All answers of one client. What a busy machine lost on the way is asked again, as resolvers do."""
-    missing, patience = set(ids), TIMEOUT_S  # tries of a second
+    """Receives all responses for one client, retrying queries that were dropped on a busy machine."""
+    missing, patience = set(ids), TIMEOUT_S  # one attempt per second
     while missing:
         try:
             missing.discard(struct.unpack("!H", client.recv(4096)[:2])[0])
@@ -47,7 +47,7 @@ def hear(client, ids, query):
 def test_a_burst_is_answered_and_over(server):
     s = server(options={"server.workers": 1, "server.log_level": "warn"})
     s.call("REGISTER", "web", "10.0.0.1", 80)
-    assert s.ask("web.service.local") == ["10.0.0.1"]  # from now on its answer is built: only few may wait for that
+    assert s.ask("web.service.local") == ["10.0.0.1"]  # warm the cache, as deferred queries are limited
     query = dns.message.make_query("web.service.local", "A", id=7).to_wire()
     sockets = []
     for _ in range(SOCKETS):

@@ -1,5 +1,4 @@
-"""Listening sockets: families, many addresses, ports shared by the workers and nobody else, Unix sockets,
-privileges."""
+"""Listening sockets: address families, multiple addresses, port conflicts, Unix sockets and privileges."""
 
 import os
 import pwd
@@ -15,7 +14,7 @@ from waiting import TIMEOUT_S, wait_until
 
 
 def ask_all(address, name, times=16):
-    """Asks over UDP from many ports, so that every worker has its share, and over TCP."""
+    """Queries over TCP, and over UDP from enough source ports to reach every worker."""
     client = DnsClient(address)
     for _ in range(times):
         assert client.ask(name) == ["10.0.0.1"]
@@ -48,7 +47,7 @@ def test_no_router_may_cut_an_answer(server):
             try:
                 packet = wire.recv(4096, socket.MSG_DONTWAIT)
             except BlockingIOError:
-                return None  # lost among those of others
+                return None  # the capture dropped the packet among other traffic
             if packet[9] == socket.IPPROTO_UDP and int.from_bytes(packet[20:22], "big") == port:
                 return packet[6:8]
 
@@ -58,7 +57,7 @@ def test_no_router_may_cut_an_answer(server):
 
 
 def threads(pid):
-    """The processors that each thread may run on, by thread."""
+    """Returns the CPU affinity of each thread, by thread ID."""
     return {int(task): os.sched_getaffinity(int(task)) for task in os.listdir(f"/proc/{pid}/task")}
 
 
@@ -113,7 +112,7 @@ def test_a_wildcard_answers_from_the_address_that_was_asked(server, wildcard, as
     s.call("REGISTER", "web", "10.0.0.1", 80)
     port = split_address(s.ready["dns"][0])[1]
     client = DnsClient(f"[{asked}]:{port}" if family == socket.AF_INET6 else f"{asked}:{port}")
-    assert client.ask("web.service.local") == ["10.0.0.1"]  # over a connected socket: another source would not arrive
+    assert client.ask("web.service.local") == ["10.0.0.1"]  # the connected socket drops other sources
 
 
 def test_the_name_server_is_at_each_address_once(server):
@@ -203,11 +202,11 @@ def test_a_start_that_fails_leaves_no_folder(server, tmp_path):
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root can become somebody else")
 def test_the_folder_belongs_to_whom_the_server_becomes(server):
     with tempfile.TemporaryDirectory(prefix="rollcall-run-") as above:
-        os.chmod(above, 0o755)  # as /run: everybody may look, root may write
+        os.chmod(above, 0o755)  # like /run: world-readable, writable only by root
         s = server(registry=f"127.0.0.1:0,unix:{above}/run/a.sock", options={"server.user": "nobody"})
         assert os.stat(f"{above}/run").st_uid == pwd.getpwnam("nobody").pw_uid
         s.stop()
-        assert os.listdir(f"{above}/run") == []  # the folder stays: nobody may not change what is above it
+        assert os.listdir(f"{above}/run") == []  # the unprivileged user cannot remove the directory itself
 
 
 def test_a_file_is_never_replaced_by_a_unix_socket(server, tmp_path):

@@ -1,4 +1,4 @@
-"""Sockets that a service manager has opened (systemd's socket activation)."""
+"""Sockets inherited from a service manager (systemd socket activation)."""
 
 import os
 import socket
@@ -16,7 +16,7 @@ def given(*sockets):
 
 
 def test_they_are_used_and_stay(server, tmp_path):
-    """Also by more workers than there are sockets, and by who replaces the server, whom nobody has given any."""
+    """Also covers more workers than sockets, and an upgrade to a process without socket activation."""
     dns, http, unix = f"127.0.0.1:{free_port()}", f"127.0.0.1:{free_port()}", str(tmp_path / "x.sock")
     s = server(dns=dns, http=http, registry=f"127.0.0.1:{free_port()},unix:{unix}", options={"server.workers": 3},
                **given(f"udp:{dns}", f"tcp:{dns}", f"tcp:{http}", f"unix:{unix}"))
@@ -50,7 +50,7 @@ def test_one_that_no_option_names_is_closed(server):
 
 
 def test_those_of_another_process_are_not_touched(server):
-    """Whose variables this one has inherited."""
+    """The server may have inherited environment variables that were meant for another process."""
     s = server(env={"LISTEN_PID": "1", "LISTEN_FDS": "1"})
     assert s.ask("service.local", "SOA") and "socket_unused" not in s.log()
 

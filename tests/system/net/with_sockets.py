@@ -1,4 +1,4 @@
-"""Starts a program as a service manager with socket activation does:
+"""Starts a program with socket activation, as a service manager would:
 
     python3 with_sockets.py udp:127.0.0.1:53 tcp:127.0.0.1:53 unix:/run/x.sock -- rollcalld ...
 """
@@ -25,7 +25,7 @@ def opened(text):
 
 
 def moved(fd):
-    """Out of the way of the numbers that the sockets get."""
+    """Duplicates a descriptor above the range that the activated sockets will use."""
     return fcntl.fcntl(fd, fcntl.F_DUPFD, BEYOND)
 
 

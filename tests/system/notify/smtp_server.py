@@ -1,5 +1,4 @@
-"""Mail servers in the process of the test: a real one, aiosmtpd, which keeps what it gets; and one that stops to
-answer."""
+"""In-process SMTP servers: one stores the mail that it receives, and the other stops responding."""
 
 import asyncio
 import socket
@@ -11,8 +10,8 @@ smtp = pytest.importorskip("aiosmtpd.smtp", reason="python3-aiosmtpd is not inst
 
 
 class Mailbox:
-    """On 127.0.0.1, at a port of its own. `options` as those of aiosmtpd's SMTP. Who is called nobody is refused, and
-    so is every mail while `is_full`. mails: (sender, [recipients], text)."""
+    """Listens on a free loopback port and passes `options` to aiosmtpd. Rejects recipients named "nobody", and all mail
+    while `is_full` is set. `mails` contains (sender, [recipients], text)."""
 
     def __init__(self, **options):
         self.mails = []
@@ -44,8 +43,8 @@ class Mailbox:
 
 
 class SilentMailbox:
-    """Takes a mail, and refuses one for nobody, but never answers QUIT. `mute_at`: from the line on that begins so it
-    says nothing; b"": from the beginning."""
+    """Accepts mail except for the recipient "nobody". Stops responding at the first line that starts with `mute_at`;
+    with b"" it does not even send a greeting."""
 
     def __init__(self, mute_at=b"QUIT"):
         self.mute_at, self.is_mute = mute_at, threading.Event()

@@ -1,5 +1,5 @@
-"""Messages on their way: `rollcall notify test` sends one by mail, webhook, program and syslog, and tells what is wrong
-with those that do not work. The first server runs in the sandbox that knows no programs."""
+"""Delivery by mail, webhook, program and syslog, and the diagnostics of `rollcall notify test`. The shared server runs
+in the sandbox that forbids executing programs."""
 
 import base64
 import hashlib
@@ -21,8 +21,8 @@ from waiting import TIMEOUT_S, wait_until
 
 
 class Hook:
-    """A web server that keeps what is posted to it. `statuses`: of the next answers; then 200, but 400 for who says
-    GTUBE. It answers while `is_open`."""
+    """A webhook receiver that records requests. It responds with the queued `statuses`, then with 200, or 400 if the
+    body contains GTUBE. Responses are delayed until `is_open` is set."""
 
     def __init__(self):
         hook = self
@@ -63,7 +63,7 @@ def make_certificate(folder):
     return context
 
 
-PLACE = "/secret-place" * 20  # longer than what is kept of an answer
+PLACE = "/secret-place" * 20  # longer than the response excerpt that the server keeps
 LOGIN = base64.b64encode(b"rollcall:open-sesame").decode()
 
 CONFIG = """
@@ -161,7 +161,7 @@ def world(tmp_path_factory, module_server):
 
 
 def try_one(server, name):
-    """What `rollcall notify test NAME` says: (exit status, standard output, standard error)."""
+    """Runs `rollcall notify test NAME` and returns (exit status, stdout, stderr)."""
     done = subprocess.run([server.client, "--server", f"unix:{server.unix_path}", "notify", "test", name],
                           capture_output=True, text=True, timeout=TIMEOUT_S + 60, check=False)
     assert not re.search("sesame|" + LOGIN, done.stdout + done.stderr), "a secret is shown"
@@ -175,7 +175,7 @@ def assert_arrives(server, name, where):
 
 
 def assert_fails(server, name, said, why):
-    """`said`: in the exchange; `why`: in what is wrong, or what would be right."""
+    """Checks that delivery fails, with the given texts in the transcript and in the error message."""
     status, out, err = try_one(server, name)
     assert status == 1
     assert said in out, out
@@ -228,7 +228,7 @@ def test_nobody_waits_for_the_answer_to_quit(world):
 
 @pytest.mark.parametrize("mute_at", [b"", b"EHLO", b"RCPT", b".\r\n"], ids=["greeting", "hello", "recipient", "end"])
 def test_a_mail_server_that_says_nothing_keeps_nobody(server, mute_at):
-    """Neither while it is waited for, which may take two minutes, nor when it is given up at a reload."""
+    """The server stays responsive both while the delivery is pending and when a reload cancels it."""
     silent = SilentMailbox(mute_at)
     section = f"[notify silent]\ntype = mail\nserver = 127.0.0.1:{silent.port}\nto = ops@example.com\n"
     s = server(config=section)
@@ -279,7 +279,7 @@ def test_a_room_of_matrix(world):
 
 
 def test_a_message_that_is_refused_or_on_its_way_at_a_reload(server):
-    """What a check says keeps nobody from hearing the rest."""
+    """A rejected message is resent without the check output, so that the output cannot suppress an alert."""
     hook = Hook()
     s = server(config=f"[notify hook]\ntype = webhook\nurl = http://127.0.0.1:{hook.port}/\ngroup_wait = 0\n")
     s.call("REGISTER", "web", "10.0.0.1", 80, "ID", "a", "TTL", "1h", "CHECK", "ttl 1h")
@@ -299,7 +299,7 @@ def test_a_message_that_is_refused_or_on_its_way_at_a_reload(server):
     hook.close()
 
 
-# ── this host ──
+# ── local delivery ──
 
 
 def test_syslog(world):

@@ -1,4 +1,4 @@
-"""Somebody is told what fails: once, whatever becomes of the server that tells it."""
+"""Each alert is sent once, even across crashes, upgrades and leader changes."""
 
 import json
 import os
@@ -19,11 +19,11 @@ def messages(s):
     if not os.path.exists(s.path("told")):
         return []
     with open(s.path("told"), encoding="utf-8") as f:
-        return json.loads("[" + f.read().replace("}{", "},{") + "]")  # tee puts them one behind the other
+        return json.loads("[" + f.read().replace("}{", "},{") + "]")  # tee concatenates the messages
 
 
 def told(s):
-    """What each message lists: [["service_down web", "critical web/a"], ...]."""
+    """Returns the events of each message: [["service_down web", "critical web/a"], ...]."""
     return [[f"{e['event']} {e['service'] or ''}" + (f"/{e['id']}" if e["id"] else "") for e in m["events"]]
             for m in messages(s)]
 
@@ -45,13 +45,13 @@ FAILED, OVER = ["service_down web", "critical web/a"], ["passing web/a", "servic
 
 
 def test_a_crash_tells_nothing_twice(server):
-    """After it the check finds out anew that the instance fails."""
+    """After the restart, the check reports the same failure again."""
     s = server(config=CONFIG, options={"store.type": "sqlite", "store.path": "{folder}/registry.db"})
     register(s)
     report(s, "CRITICAL")
     wait_until(lambda: told(s) == [FAILED], what="the failure is told")
     wait_until(lambda: s.call("NOTIFY")[0][3] == 1, what="the server knows that")
-    s.call("REGISTER", "db", "10.0.0.2", 80)  # committed after what was kept
+    s.call("REGISTER", "db", "10.0.0.2", 80)  # ensures that the notification state is committed
     s.kill()
     s.expected_status = 0
     s.start()
@@ -93,7 +93,7 @@ def test_another_leader_goes_on(cluster):
 
 
 def test_the_last_node_tells_that_etcd_is_lost(cluster):
-    """Also if the leader went with it. It started later, and has the history all the same."""
+    """The leader fails together with etcd. The surviving node joined later but still has the event history."""
     c = cluster(nodes=0, options={"etcd.stale_after": "2s"})
     first = c.add("n0", config=CONFIG)
     register(first)
@@ -107,8 +107,7 @@ def test_the_last_node_tells_that_etcd_is_lost(cluster):
 
 
 def test_a_rack_fails(server):
-    """A thousand instances at once are one message, and who hangs keeps nobody from hearing it, nor from being
-    answered."""
+    """A thousand failures produce one message. A hung notifier blocks neither other notifiers nor DNS."""
     with socket.create_server(("127.0.0.1", 0)) as silent:
         hang = f"[notify hang]\ntype = webhook\nurl = http://127.0.0.1:{silent.getsockname()[1]}/\ngroup_wait = 0\n"
         s = server(config=CONFIG.replace("300ms", "2s") + hang)

@@ -1,5 +1,5 @@
-"""Every kind of noise and greed on the protocol's port: a clear answer or a closed connection, bounded memory, and the
-next good request is answered."""
+"""Malformed input and overload on the registration port. The server must reply with an error or close the connection,
+keep its memory bounded, and answer the next valid request."""
 
 import os
 import random
@@ -34,14 +34,14 @@ def send_until_closed(client, data):
     try:
         client.send_raw(data)
     except OSError:
-        pass  # the test has seen enough
+        pass  # the test has closed the connection
 
 
 def is_well(s):
     return s.redis().ping() and s.redis().execute_command("LIST") is not None
 
 
-# ── noise ──
+# ── malformed input ──
 
 @pytest.mark.parametrize("noise", [
     b"*1\r\n:4\r\n", b"*x\r\n", b"*-x\r\n", b"*1\r\n$-5\r\n", b"*2\r\n$4\r\nPING\r\nPING\r\n", b"*1\r\n$4\r\nPINGPING",
@@ -95,7 +95,7 @@ def test_random_bytes(server):
     assert is_well(s)
 
 
-# ── greed ──
+# ── oversized requests and floods ──
 
 def test_an_inline_request_of_a_mebibyte(server):
     s = server()
@@ -149,8 +149,7 @@ def test_a_million_pipelined_errors(server):
 
 
 def test_a_client_that_asks_and_does_not_read(server):
-    """Its requests wait in its own socket; the server keeps a bounded part. When it reads, it gets everything in
-    order."""
+    """The server buffers a bounded amount and stops reading. Replies arrive in order once the client reads."""
     s = server(env=MEASURED)
     s.call("REGISTER", "web", "10.0.0.1", 80, "ID", "a", "TTL", "1h")
     n = 200000
@@ -177,8 +176,7 @@ def test_a_client_that_asks_and_does_not_read(server):
 
 
 def test_a_flood_of_long_requests_leaves_room_for_others(server):
-    """Each LIST takes milliseconds, and a connection may send ten thousand at once: others have their turn in
-    between."""
+    """Each LIST takes milliseconds, and each connection pipelines ten thousand of them."""
     s = server(options={"registry.output_max": "64k"})
     p = s.redis().pipeline(transaction=False)
     for i in range(2000):
@@ -194,7 +192,7 @@ def test_a_flood_of_long_requests_leaves_room_for_others(server):
     for _ in range(20):
         with connect(s) as c:
             assert c.call("PING") == "PONG"
-    # nobody waited for the end of a connection's flood
+    # The PINGs were answered before any flood had finished.
     assert s.redis().info("clients")["requests_total"] < asked + 10000
     wait_until(lambda: s.ask("web0.service.local") == [], what="leases end meanwhile")
     assert asked < 40000, "the flood was over before anybody could suffer from it"
@@ -203,7 +201,7 @@ def test_a_flood_of_long_requests_leaves_room_for_others(server):
 
 
 def test_the_end_of_a_session_with_ten_thousand_instances(server):
-    """All of its leases are cut at once; nobody waits for that."""
+    """All ten thousand leases are shortened to the grace period."""
     s = server()
     n = 10000
     with connect(s) as c:
@@ -217,11 +215,11 @@ def test_the_end_of_a_session_with_ten_thousand_instances(server):
     with connect(s) as c:
         worst, is_cut = 0, False
         while not is_cut:
-            before = cpu_seconds(s.pid)  # not the time: others may have the machine
+            before = cpu_seconds(s.pid)  # CPU time, because the machine may be busy
             assert c.call("PING") == "PONG"
             worst = max(worst, cpu_seconds(s.pid) - before)
-            last = (c.call("LIST", "web") or [None])[-1]  # not timed: to read it is this program's work
-            is_cut = last is None or dict(zip(last[::2], last[1::2]))["remaining"] <= 5  # None: it has even ended
+            last = (c.call("LIST", "web") or [None])[-1]  # excluded from the measurement
+            is_cut = last is None or dict(zip(last[::2], last[1::2]))["remaining"] <= 5  # None: already expired
     assert worst < 1
 
 
@@ -233,8 +231,7 @@ def test_a_reply_larger_than_the_output(server):
 
 
 def test_a_list_larger_than_the_output_comes_by_and_by(server):
-    """Of a reader that is slow only so much waits in the server, others are served meanwhile, and what the reader asked
-    next comes after the list."""
+    """A slow reader uses bounded memory, does not block other clients, and gets its replies in order."""
     s = server(options={"registry.output_max": "64k", "registry.max_instances": 100000}, env=MEASURED)
     n = 50000
     p = s.redis().pipeline(transaction=False)
@@ -281,7 +278,7 @@ def test_requests_in_pieces(server):
         assert c.read() == "PONG"
 
 
-# ── many ──
+# ── connection limits ──
 
 @pytest.fixture
 def many_descriptors():
@@ -305,7 +302,7 @@ def test_ten_thousand_idle_connections(server, many_descriptors):
             if i % 2:
                 c.send(b"PING\r\nREN")
         wait_until(lambda: s.redis().info("clients")["connected_clients"] == n + 1)
-        assert (resident_kb(s.pid) - before) / n < 2  # KiB of each
+        assert (resident_kb(s.pid) - before) / n < 2  # KiB per connection
         before = cpu_seconds(s.pid)
         s.call("REGISTER", "web", "10.0.0.1", 80)
         assert s.ask("web.service.local") == ["10.0.0.1"]
@@ -340,7 +337,7 @@ def test_who_gives_no_password_takes_no_place(server, tmp_path):
         assert known.call("AUTH", "secret-1") == "OK"
         silent = [connect(s) for _ in range(10)]
         assert silent[0].is_closed() and silent[5].is_closed()
-        assert known.call("REGISTER", "web" * 2000, "10.0.0.1", 80).startswith("BADARG ")  # not too long
+        assert known.call("REGISTER", "web" * 2000, "10.0.0.1", 80).startswith("BADARG ")  # within the size limit
         assert silent[-1].call("AUTH", "x" * 5000).startswith("LIMIT ")
         with connect(s) as c:
             assert c.call("AUTH", "secret-1") == "OK" and c.call("PING") == "PONG"
@@ -349,7 +346,7 @@ def test_who_gives_no_password_takes_no_place(server, tmp_path):
 
 
 def test_no_more_descriptors(server):
-    """Clients are told, not left waiting; the listener does not spin; when one leaves the next may come."""
+    """New clients get an error instead of hanging, and are accepted again once descriptors are free."""
     s = server()
     assert is_well_as_client(s)
     wait_until(lambda: s.redis().info("clients")["connected_clients"] == 1)
@@ -372,7 +369,7 @@ def test_no_more_descriptors(server):
 
 
 def test_not_even_the_spare_descriptor(server):
-    """Another thread may have taken its place. The listeners do not spin, and it comes back."""
+    """Another thread may take the spare descriptor. The listeners must not spin, and must reacquire it."""
     s = server()
     assert is_well_as_client(s)
     resource.prlimit(s.pid, resource.RLIMIT_NOFILE, (3, descriptors(s.pid) + 100))
@@ -427,7 +424,7 @@ def is_well_as_client(s):
 
 def test_connections_come_and_go_without_a_trace(server):
     s = server()
-    before = descriptors(s.pid)  # nobody has connected yet
+    before = descriptors(s.pid)  # before any client connects
     for i in range(2000):
         c = connect(s)
         if i % 3 == 0:
@@ -435,7 +432,7 @@ def test_connections_come_and_go_without_a_trace(server):
         elif i % 3 == 1:
             c.send("WATCH")
         c.close()
-    wait_until(lambda: descriptors(s.pid) <= before, what="all descriptors are closed")  # fewer: the ready pipe is, too
+    wait_until(lambda: descriptors(s.pid) <= before, what="all descriptors are closed")  # the ready pipe closes too
     assert is_well(s)
 
 

@@ -1,4 +1,4 @@
-"""The protocol spoken by the clients that people have: redis-cli, redis-benchmark, nc, Python's redis."""
+"""The registration protocol with real clients: redis-cli, redis-benchmark, nc and python3-redis."""
 
 import fcntl
 import json
@@ -49,7 +49,7 @@ def test_redis_cli_in_resp3_and_from_a_script(server):
 
 
 def test_redis_cli_pipes_a_file(server):
-    """--pipe sends everything at once, then an ECHO to know the end of the replies."""
+    """--pipe sends all commands at once, followed by an ECHO that marks the last reply."""
     s = server()
     out = s.redis_cli("--pipe", stdin="".join(f"REGISTER web 10.0.0.5 {p}\r\nRENEW web 10-0-0-5-{p}\r\n"
                                               for p in range(1, 2001)))
@@ -78,7 +78,7 @@ def test_redis_cli_subscribes(server):
 
 
 class Terminal:
-    """A program at a terminal of 120 columns."""
+    """Runs a program in a pseudo-terminal with 120 columns."""
 
     def __init__(self, command):
         try:
@@ -106,7 +106,7 @@ class Terminal:
 
 
 def test_redis_cli_knows_our_verbs(server):
-    """An interactive redis-cli asks COMMAND DOCS first; its help then has our verbs."""
+    """Interactive redis-cli builds its help from COMMAND DOCS."""
     s = server()
     terminal = Terminal(["redis-cli", "-h", s.registry_host, "-p", str(s.registry_port)])
     try:
@@ -137,7 +137,7 @@ def nc(text, *args):
 
 
 def test_nc_gets_every_reply_before_the_end(server):
-    """nc -N closes its side at once: what was asked is answered before the server closes too."""
+    """nc -N half-closes the connection immediately. The server must send all replies before it closes."""
     s = server()
     out = nc("REGISTER web 10.0.0.5 80 ID a\n" + "RENEW web a\n" * 3000 + "LIST\nPING\n", s.registry_host,
              str(s.registry_port))
@@ -147,7 +147,7 @@ def test_nc_gets_every_reply_before_the_end(server):
 
 
 def test_inline_renewals_of_many_in_one_packet(server):
-    """Each line is another instance's, with names of other lengths, and other verbs between."""
+    """The renewals use names of different lengths and are mixed with other commands."""
     s = server()
     leases = {f"i{'x' * n}": 3600 + n for n in range(20)}
     for id, lease in leases.items():
@@ -272,7 +272,7 @@ def test_python_with_a_password(server, tmp_path):
         with pytest.raises(redis.RedisError):
             s.redis(password="wrong").ping()
     assert "count=1" in s.wait_log("auth_failed")[0]
-    assert s.log().count("auth_failed") < 50  # not one for each
+    assert s.log().count("auth_failed") < 50  # the log message is rate limited
 
 
 def test_list_for_people_and_programs(server):
@@ -292,7 +292,7 @@ def test_list_for_people_and_programs(server):
 
 
 def test_help_lists_what_the_manual_has(server):
-    """Every verb of HELP stands in rollcall-protocol(7)."""
+    """Every command that HELP lists appears in rollcall-protocol(7)."""
     s = server()
     manual = open(source_path("man/rollcall-protocol.7"), encoding="utf-8").read()
     verbs = [line.split()[0] for line in s.redis().execute_command("HELP")]

@@ -17,7 +17,7 @@ def connect(s, **kw):
 
 
 def until_live(client):
-    """Frames up to "live", and its revision."""
+    """Returns the frames before the "live" marker, and the marker's revision."""
     frames = []
     while (value := client.read())[0] != "live":
         frames.append(frame(value))
@@ -25,7 +25,7 @@ def until_live(client):
 
 
 def apply(state, f):
-    """What a reader does with a frame."""
+    """Applies a frame to a watcher's copy of the registry."""
     key = (f["service"], f["id"])
     if f["new"] == "none":
         state.pop(key, None)
@@ -61,7 +61,7 @@ def test_a_stream_from_the_beginning(server):
 
 
 def test_requests_on_a_watching_connection(server):
-    """A sidecar renews and watches on one connection; in RESP3 frames are told from replies."""
+    """A sidecar renews and watches on one connection. RESP3 distinguishes push frames from replies."""
     s = server()
     with connect(s) as c:
         assert c.call("HELLO", 3)["proto"] == 3
@@ -115,7 +115,7 @@ def test_resuming_beyond_the_history_and_after_a_restart_gives_a_snapshot(server
 
 
 def test_a_large_snapshot_while_the_registry_changes(server):
-    """5,000 instances, larger than a connection's output; what the reader ends with is what is there."""
+    """The snapshot of 5,000 instances exceeds output_max. The watcher's final state must match the registry."""
     s = server(options={"registry.output_max": "64k", "registry.history": 100000})
     p = s.redis().pipeline(transaction=False)
     for i in range(5000):

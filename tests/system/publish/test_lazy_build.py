@@ -1,5 +1,5 @@
-"""Names that are built when they are asked for: clients see nothing of it but that thousands of first questions at
-once, over UDP, may have to be asked again."""
+"""Responses are built lazily on the first query. Clients notice this only if thousands of simultaneous cache misses
+force them to retry over UDP."""
 
 import random
 import socket
@@ -80,17 +80,17 @@ def test_a_flood_of_first_questions(server):
 
 
 def unread(port):
-    """Bytes that wait in the receive buffers of 127.0.0.1:port."""
+    """Returns the number of bytes in the receive buffers of 127.0.0.1:port."""
     with open("/proc/net/udp", encoding="ascii") as f:
         rows = [line.split() for line in f.readlines()[1:]]
     return sum(int(row[4].split(":")[1], 16) for row in rows if row[1] == f"0100007F:{port:04X}")
 
 
-BURSTS, EACH = 40, 50  # each burst fits a receive buffer of 208 KiB, Linux' default limit, and so do its answers
+BURSTS, EACH = 40, 50  # a burst of queries or responses fits Linux's default receive buffer of 208 KiB
 
 
 def test_a_popular_name_that_is_cold(server):
-    """Nothing is built while all of them ask: two thousand wait, then all are answered."""
+    """Two thousand queries are deferred while the control thread is stopped, and all are answered afterwards."""
     s = server(options={"server.workers": 1})
     s.call("REGISTER", "web", "10.0.0.1", 80)
     s.call("REGISTER", "other", "10.0.0.2", 80)

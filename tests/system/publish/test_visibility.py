@@ -1,4 +1,4 @@
-"""An acknowledged write is visible to the next question, whichever worker it reaches."""
+"""An acknowledged write is visible to the next query on any worker."""
 
 import socket
 import struct
@@ -8,12 +8,12 @@ import pytest
 from dns_client import split_address
 from waiting import TIMEOUT_S
 
-SOCKETS = 16  # the kernel chooses the worker by the ports, so some go to each
+SOCKETS = 16  # the kernel hashes source ports to workers; this many reach all of them
 N = 10000
 
 
 class Bare:
-    """Registers and asks with as little as possible between the reply and the question."""
+    """A raw socket client that minimizes the delay between an acknowledgment and the next query."""
 
     def __init__(self, s):
         host, port = split_address(s.ready["dns"][0])
@@ -37,7 +37,7 @@ class Bare:
         return reply
 
     def addresses(self, service, i):
-        """The A records, as text, by the i-th socket."""
+        """Queries on the i-th socket and returns the addresses in the A records."""
         labels = b"".join(bytes([len(label)]) + label.encode() for label in (service, "service", "local"))
         u = self.udp[i % SOCKETS]
         u.send(struct.pack("!6H", i & 0xFFFF, 0x0100, 1, 0, 0, 0) + labels + b"\0\0\1\0\1")
@@ -66,7 +66,7 @@ def address(i):
 
 
 def misses(bare, write):
-    """Questions, out of N, whose answer is not what the write before them said."""
+    """Counts how many of N responses do not reflect the preceding write."""
     count = 0
     for i in range(N):
         service, expected = write(i)

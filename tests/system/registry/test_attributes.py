@@ -1,5 +1,5 @@
 """Every instance attribute survives every route. These tests fail until a new row of ATTRIBUTE_TABLE has a sample in
-SAYS. The sample of a flag is an empty list."""
+SAMPLES. The sample of a flag is an empty list."""
 
 import json
 import urllib.request
@@ -9,7 +9,7 @@ import redis
 
 from waiting import wait_until
 
-# All options but SESSION, which is of the connection.
+# All options except SESSION, which belongs to the connection.
 SAYS = {"ID": ["a"], "TTL": ["2h"], "WEIGHT": ["3"], "PRIORITY": ["2"], "TAG": ["blue"], "META": ["k", "v"],
         "PORT": ["stats", "9/udp"],
         "CHECK": ["ttl 15s"], "REGION": ["eu"], "ADDR": ["us", "203.0.113.7"]}
@@ -22,7 +22,7 @@ def register(s, without=None):
 
 
 def said(s):
-    """What is listed of the instance, without what changes by itself."""
+    """Returns the listed instance with its volatile fields cleared."""
     [instance] = json.loads(s.cli("ls", "web", "--json").stdout)
     return {**instance, **dict.fromkeys(OF_THE_MOMENT), "checks": [check["check"] for check in instance["checks"]]}
 

@@ -1,4 +1,4 @@
-"""Mass failure and flapping: who is kept in the answers, who is kept out of them, for how long, and how it is seen."""
+"""Protection mode and flap suppression: their effect on responses, their duration, and how they are reported."""
 
 import re
 import signal

@@ -1,5 +1,4 @@
-"""Instances that are registered by the name of their host: the server finds out what the name stands for, and serves
-that."""
+"""Instances registered by host name: the server resolves the name and serves its addresses."""
 
 import json
 import os
@@ -19,8 +18,7 @@ from waiting import wait_until
 
 
 class Zone:
-    """Answers from `names`, {"db.example": ["10.1.0.1", "2001:db8::1"], "alias.example": "db.example"}; what is not
-    there does not exist."""
+    """A fake zone that maps names to a list of addresses or to a CNAME target. Other names are NXDOMAIN."""
 
     def __init__(self, **names):
         self.names = {f"{name}.example": addresses for name, addresses in names.items()}
@@ -107,7 +105,7 @@ def test_names_of_ours_are_refused(server):
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="a name server in resolv.conf has port 53")
 def test_it_never_asks_itself(server):
-    """The only name server that the host has is this one: nobody is asked, and nothing goes round."""
+    """The only configured name server is the server itself, so the lookup fails without sending a query."""
     s = server(options={"forward.upstreams": "{folder}/resolv.conf, 127.0.0.64:53"}, dns="127.0.0.64:53",
                files={"resolv.conf": "nameserver 127.0.0.64\n"})
     s.call("REGISTER", "me", "localhost", 80)
@@ -127,7 +125,7 @@ def test_checks_go_where_the_name_leads(server):
 
 
 def test_upstreams_by_name(server):
-    """Whom to ask for that name is in /etc/resolv.conf, or as here the answer in /etc/hosts."""
+    """An upstream's name is resolved through /etc/resolv.conf or, as here, /etc/hosts."""
     with Upstream(Zone(www=["10.2.0.1"], db=["10.1.0.1"])) as u:
         port = u.address.split(":")[1]
         s = server(options={"forward.upstreams": f"localhost:{port}", "forward example.upstreams": u.address})
@@ -138,7 +136,7 @@ def test_upstreams_by_name(server):
 
 
 def test_answers_of_enemies(server):
-    """Too many addresses, those of nobody, loops, and no DNS at all: what is of use is taken, and the server lives."""
+    """Covers too many addresses, unusable addresses, CNAME loops and garbage. Only usable addresses are served."""
     def many(query):
         return Zone(x=[f"10.{i // 250}.{i % 250}.1" for i in range(3000)]
                     + [f"2001:db8::{i:x}" for i in range(1, 2000)])(query)

@@ -1,5 +1,4 @@
-"""Service files: what is in the folder is served, a moment after it changes; what is wrong changes nothing and is
-said."""
+"""Service files: changes take effect promptly, and invalid files are logged without affecting the registry."""
 
 import json
 import shutil
@@ -23,7 +22,7 @@ def text(**services):
 
 @pytest.fixture
 def site(server, tmp_path):
-    """site({"web.json": text(web=[A])}) starts a server on a folder with these files."""
+    """site({"web.json": text(web=[A])}) starts a server whose services directory contains these files."""
     def make(files=None, **options):
         folder = tmp_path / FOLDER
         folder.mkdir()
@@ -49,7 +48,7 @@ def info(s):
 
 
 def put(path, content):
-    """As editors do: a temporary, then a rename."""
+    """Writes a temporary file and renames it, as editors do."""
     other = path.with_name("." + path.name + ".tmp")
     other.write_text(content)
     other.rename(path)
@@ -87,8 +86,7 @@ def test_a_change_holds_a_moment_later(site, write):
 
 
 def test_changes_are_watched(site):
-    """Where the server cannot watch, it looks every five seconds: then each change but the first would wait for so
-    long."""
+    """If the server fell back to polling, every change after the first would take five seconds."""
     s = site({"web.json": text(web=[A])})
     waited_s = []
     for i in range(8):
@@ -142,7 +140,7 @@ def test_a_folder_that_comes_goes_and_comes_again(site):
     s.services.mkdir()
     put(s.services / "web.json", text(web=["10.0.0.6:80"]))
     becomes(s, "web", ["10.0.0.6"])
-    # another folder under the same name
+    # Replace the directory by renaming another one.
     other = s.services.with_name("other")
     other.mkdir()
     (other / "web.json").write_text(text(web=["10.0.0.7:80"]))
@@ -170,7 +168,7 @@ def test_a_volume_of_kubernetes_is_swapped(site):
 def test_a_file_that_cannot_be_read_keeps_what_it_said(site):
     s = site({"web.json": text(web=[A])})
     (s.services / "web.json").unlink()
-    (s.services / "web.json").mkdir()  # root reads any file, but nobody reads a folder
+    (s.services / "web.json").mkdir()  # a directory fails even for root
     s.wait_log("web.json: not a regular file")
     assert addresses(s, "web") == ["10.0.0.5"]
     assert info(s) == (1, 1, 1)

@@ -1,4 +1,4 @@
-"""kill -9 at random points under thousands of writes a second; what is lost or comes back, the test's own book says."""
+"""Kills the server at random under heavy write load, and compares the recovered state with the acknowledged writes."""
 
 import random
 
@@ -6,7 +6,7 @@ import pytest
 
 from store_kills import Kills, choose_seed, verify
 
-RATE = 3000      # asked for; 2,000 a second is what the project promises to survive
+RATE = 3000      # target writes per second; the project guarantees 2,000
 KILLS = 20
 
 

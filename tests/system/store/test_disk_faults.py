@@ -1,5 +1,5 @@
-"""A disk that fails, fills up, is slow or read-only: writes are refused, everything else goes on, and when it heals so
-do the writes. And files that are not ours."""
+"""Failing, full, slow and read-only disks, and invalid database files. During a fault the server rejects writes but
+keeps serving. Writes resume when the disk recovers."""
 
 import contextlib
 import errno
@@ -32,7 +32,7 @@ def needs_a_faulty_disk():
 
 @contextlib.contextmanager
 def running(server):
-    """Started; its end is checked."""
+    """Starts the server, then checks its shutdown and removes its files."""
     try:
         yield server.start()
         server.stop()
@@ -52,7 +52,7 @@ def faulty():
 
 
 def call(server, *words):
-    """The reply; an error as a resp_client.Error."""
+    """Returns the reply. An error is returned as a resp_client.Error."""
     with RespClient((server.registry_host, server.registry_port)) as client:
         return client.call(*words)
 
@@ -62,12 +62,12 @@ def is_refused(reply):
 
 
 def again(server, *words):
-    """Until it is taken."""
+    """Retries a command until it succeeds."""
     return wait_until(lambda: not isinstance(reply := call(server, *words), Error) and [reply],
                       what=f"{words} is taken")[0]
 
 
-# ── faults that come and go ──
+# ── transient faults ──
 
 @pytest.mark.parametrize("op, error",
                          [("write", errno.EIO), ("write", errno.ENOSPC), ("write", errno.EROFS), ("write", SHORT),
@@ -125,7 +125,7 @@ def test_a_pipeline_is_refused_as_a_whole_and_in_order(faulty):
 
 
 def test_leases_end_while_the_disk_fails(faulty):
-    """The end of a lease cannot be refused: it is served no more, and removed once the disk takes it."""
+    """An expired instance leaves DNS immediately, and is deleted once the disk recovers."""
     s, disk = faulty
     call(s, "REGISTER", "web", "10.0.0.2", 80, "ID", "b", "TTL", "3s")
     assert sorted(s.ask(NAME, "A")) == ["10.0.0.1", "10.0.0.2"]
@@ -152,7 +152,7 @@ def test_a_slow_disk_holds_up_writes_and_nothing_else(faulty):
 
 
 def test_a_disk_that_hangs_keeps_nobody_in_the_answers(faulty):
-    """Who registers waits, but a lease that ends and a check that fails take effect within seconds."""
+    """Registrations block, but lease expiry and failed checks take effect within seconds."""
     s, disk = faulty
     with HttpTarget() as target:
         s.call("REGISTER", "web", "10.0.0.2", 80, "ID", "ends", "TTL", "4s")
@@ -180,7 +180,7 @@ def test_a_disk_that_hangs_keeps_nobody_in_the_answers(faulty):
 
 
 def test_faults_while_it_starts(faulty):
-    """It says why and ends; the file is as good as before."""
+    """The server exits with an error message and leaves the database intact."""
     s, disk = faulty
     s.stop()
     for op, error in (("open", errno.EIO), ("open", errno.EACCES), ("write", errno.ENOSPC)):
@@ -203,7 +203,7 @@ def test_kills_while_the_disk_fails():
 
 @pytest.mark.seconds(300)
 def test_power_failures():
-    """What was not synced is lost in part: no acknowledged write may be among it."""
+    """Part of the unsynced data is lost, which must not include any acknowledged write."""
     number = choose_seed()
     server, disk = faulty_server(number, keeps_synced=True)
     seen = verify(Kills(random.Random(number), disk=disk, server=server, inject=slow_down), number, 6)
@@ -211,7 +211,7 @@ def test_power_failures():
 
 
 class Worst:
-    """Chance at its worst: nothing survives that was not synced."""
+    """A worst-case random generator, with which all unsynced data is lost."""
 
     @staticmethod
     def random():
@@ -219,12 +219,12 @@ class Worst:
 
     @staticmethod
     def choice(sizes):
-        return sizes[0]  # as written: a file that has grown with nothing in it
+        return sizes[0]  # the file keeps its new size but not the data
 
 
 def test_a_failed_sync_takes_no_later_write_with_it():
-    """A sync that fails loses what was written before it, for good: also what was never acknowledged, such as the mark
-    of being alive. Nothing that comes later may depend on it."""
+    """A failed sync permanently loses the preceding unsynced writes, such as the liveness timestamp. Later commits must
+    not depend on them."""
     server, disk = faulty_server(seed=1, keeps_synced=True)
     with running(server) as s:
         s.call("REGISTER", "web", "10.0.0.1", 80, "ID", "a", "TTL", "10m")
@@ -241,10 +241,10 @@ def test_a_failed_sync_takes_no_later_write_with_it():
         assert [instance_id(x) for x in call(s, "LIST", "web")] == ["a", "c"]
 
 
-# ── disks and files as they are ──
+# ── real file systems and invalid files ──
 
 def start_fails(server, *words):
-    """It ends with status 1 and a text with all the words in it."""
+    """Checks that the server exits with status 1 and a message that contains all the words."""
     try:
         with pytest.raises(ServerError) as refusal:
             server.start()
@@ -270,7 +270,7 @@ def small_disk(tmp_path):
 
 
 def fill(path):
-    """Until there is no room."""
+    """Writes to a file until the disk is full."""
     with open(path, "wb", buffering=0) as filler, contextlib.suppress(OSError):
         while filler.write(bytes(4096)) > 0:
             pass
@@ -301,7 +301,7 @@ def instance_id(item):
 
 
 def test_a_start_on_a_full_disk(small_disk):
-    """There is a file, but no room for the log and the shared memory beside it."""
+    """The database exists, but there is no space for its WAL and shared memory files."""
     path = f"{small_disk}/registry.db"
     with running_without_end(new_server(options={"store.path": path})) as s:
         s.call("REGISTER", "web", "10.0.0.1", 80)
@@ -363,7 +363,7 @@ def of_a_later_version(path):
 
 @pytest.mark.parametrize("spoil", [corrupt, not_a_database, of_somebody_else, of_a_later_version])
 def test_a_file_that_is_not_ours(spoil):
-    """It is named, and nothing in it is changed."""
+    """The error names the file, and the file is not modified."""
     s = new_server()
     path = s.path("registry.db")
     try:

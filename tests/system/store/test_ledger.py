@@ -1,5 +1,4 @@
-"""The instruments of the tests of the store: would they notice? The book of what was acknowledged, and the disk that
-fails."""
+"""Tests of the store's test tools: the ledger of acknowledged writes and the disk fault injector."""
 
 import errno
 import os
@@ -31,23 +30,23 @@ def violations(ledger, found):
     return ledger.violations
 
 
-# ── the book ──
+# ── ledger ──
 
 @pytest.mark.parametrize("ops, answered, found, is_right", [
     ([(PUT, 1)], 1, {KEY: (1, False)}, True),
     ([(PUT, 1)], 1, {}, False),                                      # an acknowledged registration is lost
-    ([(PUT, 1), (PUT, 2)], 2, {KEY: (1, False)}, False),              # an old description
-    ([(PUT, 1), (DELETE,)], 2, {KEY: (1, False)}, False),             # a deregistration is back
+    ([(PUT, 1), (PUT, 2)], 2, {KEY: (1, False)}, False),              # an outdated version
+    ([(PUT, 1), (DELETE,)], 2, {KEY: (1, False)}, False),             # a deregistration is lost
     ([(PUT, 1), (DELETE,)], 2, {}, True),
     ([(PUT, 1), (DRAIN, True)], 2, {KEY: (1, False)}, False),         # a drain is lost
-    ([(PUT, 1), (DRAIN, True), (PUT, 2)], 3, {KEY: (2, True)}, True),  # a new description keeps draining
-    ([(PUT, 1), (PUT, 2)], 1, {KEY: (1, False)}, True),               # not answered: either way
+    ([(PUT, 1), (DRAIN, True), (PUT, 2)], 3, {KEY: (2, True)}, True),  # an update preserves draining
+    ([(PUT, 1), (PUT, 2)], 1, {KEY: (1, False)}, True),               # unacknowledged: either state is valid
     ([(PUT, 1), (PUT, 2)], 1, {KEY: (2, False)}, True),
     ([(PUT, 1), (PUT, 2)], 1, {}, False),
     ([(PUT, 1), (DELETE,), (PUT, 2)], 1, {}, True),
-    ([(PUT, 1), (DRAIN, True), (PUT, 2)], 1, {KEY: (2, False)}, False),  # the second without the first
+    ([(PUT, 1), (DRAIN, True), (PUT, 2)], 1, {KEY: (2, False)}, False),  # the update without the earlier drain
     ([(PUT, 1)], 1, {KEY: "half of version 1"}, False),
-    ([(PUT, 1)], 1, {KEY: (1, False), ("web", "b"): (7, False)}, False),  # from nowhere
+    ([(PUT, 1)], 1, {KEY: (1, False), ("web", "b"): (7, False)}, False),  # an instance that was never registered
 ])
 def test_what_may_be_there_after_a_crash(ops, answered, found, is_right):
     assert (violations(book(*ops, answered=answered), found) == []) == is_right
@@ -120,7 +119,7 @@ def test_replies_in_pieces():
         assert store_load.parse(data[:n], 0) is None
 
 
-# ── the disk ──
+# ── disk fault injector ──
 
 WRITER = """
 import os, sys
@@ -184,7 +183,7 @@ def test_a_power_failure_takes_what_was_not_synced(disk, writer):
     disk.fail("sync", errno.EIO)
     assert writer("sync") == str(errno.EIO)
     disk.heal()
-    assert writer("sync") == "None"  # brings nothing back of what the failed one lost
+    assert writer("sync") == "None"  # does not recover the data lost by the failed sync
     lost = disk.cut_power(random.Random(1))
     with open(disk.path, encoding="ascii") as f:
         sectors = [sector[0] for sector in iter(lambda: f.read(4096), "")]

@@ -1,4 +1,4 @@
-"""A server that comes back on its file: who is served at once, who starts anew, and what stays as it was."""
+"""Restart with the SQLite store: which state is restored, and which instances must pass their checks again."""
 
 import contextlib
 import json
@@ -19,7 +19,7 @@ LEASE_S = 300
 
 @pytest.fixture
 def store_server():
-    """One with a file."""
+    """A running server with the SQLite store."""
     s = new_server()
     s.start()
     yield s
@@ -29,7 +29,7 @@ def store_server():
 
 
 def age(server, seconds):
-    """As if the server had last run that long before it did."""
+    """Backdates the stored timestamps to simulate downtime."""
     with contextlib.closing(sqlite3.connect(server.path("registry.db"))) as db, db:
         db.execute("UPDATE server SET alive_ms = alive_ms - ?1, boot_ms = boot_ms - ?1", (seconds * 1000,))
 
@@ -51,8 +51,8 @@ def rows(server, service="web"):
 
 @pytest.fixture
 def checked(store_server):
-    """(server, target): "a" and "b", both passing by an http check of a target that now answers nobody, so that what is
-    served after a restart is not served because of a check that has run."""
+    """Yields (server, target) with the passing instances "a" and "b". The target then stops responding, so a passing
+    state after a restart can only come from the store."""
     s = store_server
     with HttpTarget() as target:
         spec = f"http://127.0.0.1:{target.port}/ interval=10m timeout=10m"
@@ -74,8 +74,7 @@ def test_passing_before_is_served_by_the_first_answer(checked, kill):
 
 
 def test_a_check_that_fails_after_a_restart_takes_it_out(checked):
-    """What was believed is believed no longer than anybody would be: `fall` failures, as if it had been checked all
-    along."""
+    """A restored instance becomes critical after `fall` failures, like any other."""
     s, target = checked
     s.call("REGISTER", "web", "10.0.0.3", 80, "ID", "c", "CHECK",
            f"http://127.0.0.1:{target.port}/ interval=100ms timeout=5s fall=2")
@@ -140,7 +139,7 @@ def test_what_stays_as_it_was(store_server, kill):
         s.call("REGISTER", "web", f"10.0.0.{n}", 80, "ID", f"i{n}")
     s.call("REGISTER", "web", "10.0.0.7", 80, "ID", "forever", "TTL", 0)
     s.call("DRAIN", "web", "i3")
-    s.call("REGISTER", "web", "10.0.0.55", 81, "ID", "i5")  # replaced: keeps its place
+    s.call("REGISTER", "web", "10.0.0.55", 81, "ID", "i5")  # an update keeps the list position
     s.call("REGISTER", "web", "10.0.0.8", 80, "ID", "gone")
     s.call("DEREGISTER", "web", "gone", "HOLD", "10m")
     before, full = rows(s), rows(s, "web-1")
@@ -152,7 +151,7 @@ def test_what_stays_as_it_was(store_server, kill):
     shown = ("id", "address", "port", "state", "weight", "priority", "tags", "meta", "ports", "lease", "checks")
     for old, new in zip(before + full, rows(s) + rows(s, "web-1"), strict=True):
         assert {k: new[k] for k in shown} == {k: old[k] for k in shown}
-        # its full time anew: 150 s less, if it had gone on
+        # The lease restarts in full. It would be 150 s shorter if the downtime counted.
         assert new["remaining"] is None if new["id"] == "forever" \
             else new["lease"] - 100 < new["remaining"] <= new["lease"]
     assert [r["id"] for r in rows(s)] == ["i5", "i3", "i9", "forever"]
@@ -174,7 +173,7 @@ def test_draining_and_permanent_ones_after_a_long_absence(store_server):
 
 
 def test_a_hold_ends_by_the_clock(store_server):
-    """Time that the server was away counts for a hold."""
+    """Downtime counts towards the duration of the block."""
     s = store_server
     s.call("REGISTER", "web", "10.0.0.1", 80, "ID", "a")
     s.call("DEREGISTER", "web", "a", "HOLD", "10m")
@@ -204,11 +203,11 @@ def test_revisions_go_on_when_nothing_is_left(store_server):
     assert s.call("REGISTER", "web", "10.0.0.1", 80, "ID", "a")[2] > revision
 
 
-# ── what files define ──
+# ── static instances ──
 
 @pytest.fixture
 def defined(tmp_path):
-    """(server, target): "a" and "b" of a service file, passing; the target then answers nobody. "b" drains."""
+    """Yields (server, service file) with "a" and "c" passing and "b" draining. Further probes get no response."""
     folder = tmp_path / "services.d"
     folder.mkdir()
     s = new_server(options={"registry.services_dir": str(folder)})
@@ -229,7 +228,7 @@ def defined(tmp_path):
 @pytest.mark.parametrize("kill", [False, True])
 def test_instances_of_files_are_served_at_once_too(defined, kill):
     s, path = defined
-    wait_until(lambda: s.call("INFO", "store")["store_waiting"] == 0)  # nobody waited for the notes to be on the disk
+    wait_until(lambda: s.call("INFO", "store")["store_waiting"] == 0)  # health state is saved asynchronously
     come_back(s, LEASE_S // 2, kill)
     assert sorted(s.ask(NAME, "A")) == ["10.0.0.1", "10.0.0.3"]
     assert [r["state"] for r in rows(s)] == ["passing", "draining", "passing"]
@@ -257,7 +256,7 @@ def test_what_no_file_defines_any_more_is_forgotten(defined):
 
 
 def test_what_leaves_its_file_is_forgotten_at_once(defined):
-    """Else a drain of then would be that of an instance of the same id in the file of a later start."""
+    """Otherwise a later instance with the same ID would inherit the draining state."""
     s, path = defined
     before = path.read_text()
     path.write_text('{"services": {}}')
@@ -270,7 +269,7 @@ def test_what_leaves_its_file_is_forgotten_at_once(defined):
 
 
 def test_nobody_is_let_in_while_the_store_is_closed(store_server):
-    """The last commits may take as long as the disk does; who comes meanwhile shall go to another server, not wait."""
+    """The final commits can be slow, so new clients should fail over instead of waiting."""
     s = store_server
 
     def is_refused():
@@ -282,7 +281,7 @@ def test_nobody_is_let_in_while_the_store_is_closed(store_server):
 
     def is_refused_before_the_end():
         with contextlib.closing(sqlite3.connect(s.path("registry.db"), isolation_level=None)) as db:
-            db.execute("BEGIN IMMEDIATE")  # the last mark waits for two seconds
+            db.execute("BEGIN IMMEDIATE")  # blocks the final commit for two seconds
             s.signal(signal.SIGTERM)
             wait_until(is_refused)
             has_waited = "store_failing" not in s.log()

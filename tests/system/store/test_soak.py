@@ -1,4 +1,4 @@
-"""The soak's driver, as short as it gets: does it run, write what it saw, and notice a store that loses everything?"""
+"""Minimal runs of the soak test driver: it must write a report and detect data loss."""
 
 import os
 import subprocess
@@ -18,7 +18,7 @@ def soak(build, results, *words):
 
 
 def build_folder(tmp_path, wrapper=None):
-    """A folder with the programs where the driver looks for them."""
+    """Creates a build directory with the layout that the driver expects."""
     (tmp_path / "tests/lib/fakes").mkdir(parents=True)
     os.symlink(os.path.realpath(os.environ["ROLLCALL"]), tmp_path / "rollcall")
     os.symlink(os.path.realpath(os.environ["FAULT_DISK_SO"]), tmp_path / "tests/lib/fakes/libfault_disk.so")
@@ -40,7 +40,7 @@ def test_all_parts(tmp_path):
     text = results.read_text()
     for part in ("kills", "faults", "power", "churn"):
         assert f"\n## {part}\n" in text and f"{part}: all is well" in done.stderr
-    slow = ("| writes answered a second |", "| slowest answer of DNS, ms |")  # the machine may have other things to do
+    slow = ("| writes answered a second |", "| slowest answer of DNS, ms |")  # these depend on machine load
     assert [line for line in text.splitlines() if "not met" in line and not line.startswith(slow)] == []
     assert "begins: " in (tmp_path / "build/soak.log").read_text()
 

@@ -1,5 +1,5 @@
-"""What the server may do: port 53 without root, root given up, system calls filtered. That everything works under the
-filter, all other tests show: tests/lib/python/rollcall_server.py has it on, and strict."""
+"""Privilege dropping, port 53 without root, and the seccomp filter. All other system tests also exercise the filter,
+because tests/lib/python/rollcall_server.py enables it in strict mode."""
 
 import os
 import random
@@ -12,18 +12,18 @@ import pytest
 from tools import Tool
 
 NOBODY = 65534
-PACKAGED = 61234  # the user rollcall, as these tests have it
+PACKAGED = 61234  # the UID of the user rollcall in these tests
 UNIT = os.path.join(os.path.dirname(os.environ["ROLLCALLD"]), "contrib/systemd/rollcalld.service")
 needs_root = pytest.mark.skipif(os.geteuid() != 0, reason="only root can become somebody else")
 
 
 def port_53():
-    """On an address of this test alone."""
+    """Returns port 53 on a random loopback address, to avoid conflicts with other tests."""
     return ".".join(["127", *(str(random.randint(1, 254)) for _ in range(3))]) + ":53"
 
 
 def is_filtering(s):
-    return "built without system call filtering (seccomp)" not in s.log()  # as with sanitizers
+    return "built without system call filtering (seccomp)" not in s.log()  # sanitizer builds have no filter
 
 
 def assert_is_confined(s, user):
@@ -42,7 +42,7 @@ def assert_serves(s):
 
 @needs_root
 def test_root_becomes_the_user_of_the_packages(server, tmp_path):
-    """In a view of its own on /etc, where that user exists."""
+    """Runs in a mount namespace in which that user exists."""
     for name, line in (("passwd", f"rollcall:x:{PACKAGED}:{PACKAGED}::/:/usr/sbin/nologin"),
                        ("group", f"rollcall:x:{PACKAGED}:")):
         with open(f"/etc/{name}", encoding="utf-8") as f:
@@ -52,7 +52,7 @@ def test_root_becomes_the_user_of_the_packages(server, tmp_path):
     if subprocess.run(["unshare", "--mount", "sh", "-c", mount], check=False).returncode != 0:
         pytest.skip("this root may not mount")
     with tempfile.TemporaryDirectory(prefix="rollcall-lib-") as above:
-        os.chmod(above, 0o755)  # as /var/lib: everybody may look, root may write
+        os.chmod(above, 0o755)  # like /var/lib: world-readable, writable only by root
         s = server(dev=False, dns=port_53(), options={"server.user": "", "server.state_dir": f"{above}/state"},
                    through=["unshare", "--mount", "sh", "-c", f'{mount} && exec "$@"', "sh"])
         assert_is_confined(s, PACKAGED)
@@ -71,7 +71,7 @@ def test_port_53_takes_one_capability_which_does_not_stay(open_program, server):
 
 
 def test_the_first_script_needs_a_restart(server):
-    """The filter of a server without scripts lets nobody start a program."""
+    """If no scripts are configured at startup, the filter forbids executing programs."""
     s = server(config="")
     if not is_filtering(s):
         pytest.skip("this build filters nothing")
@@ -89,5 +89,5 @@ def test_without_a_sandbox_nothing_is_taken_away(server):
 
 
 def test_the_unit_leaves_little_to_whoever_breaks_in():
-    """At most 2.0 of 10, as systemd counts; a unit that says nothing has 9.6."""
+    """The systemd exposure score must be at most 2.0 out of 10. A unit without hardening scores 9.6."""
     Tool("systemd-analyze").accepts("security", "--offline=true", "--threshold=20", UNIT)
