@@ -32,7 +32,7 @@ import rollcall_server  # noqa: E402
 TEST_SECONDS = 400  # catches hung tests; individual waits time out in tests/lib/python/waiting.py
 
 
-own_errors = []
+internal_errors = []
 
 
 def pytest_configure(config):
@@ -40,25 +40,25 @@ def pytest_configure(config):
     # start with the default action, so that tests can interrupt them.
     signal.signal(signal.SIGINT, signal.default_int_handler)
     config.addinivalue_line("markers", "seconds(n): the test may take n seconds; the longest tests start first")
-    config.addinivalue_line("markers", "about_others: a page, a client of somebody else, a judge: what runs of ours "
-                            "other tests run, too; "
-                                       "left out with sanitizers")
+    config.addinivalue_line("markers", "third_party: tests a browser, a third-party client or a test tool; "
+                            "other tests cover the same server code, "
+                                       "so sanitizer builds skip it")
     if not os.access(os.environ.get("ROLLCALLD", ""), os.X_OK):
         raise pytest.UsageError("ROLLCALLD must name the built server; run tests/system/run, or make check")
 
 
 def pytest_internalerror(excrepr):
-    own_errors.append(excrepr)
+    internal_errors.append(excrepr)
 
 
 @pytest.hookimpl(trylast=True)
 def pytest_sessionfinish(session):
     """Fails the run after an internal error in a worker. pytest-xdist might otherwise exit with status 0."""
-    if own_errors:
+    if internal_errors:
         session.exitstatus = pytest.ExitCode.INTERNAL_ERROR
 
 
-def may_take(item):
+def time_limit_s(item):
     marker = item.get_closest_marker("seconds")
     return marker.args[0] if marker else 0
 
@@ -73,7 +73,7 @@ def pytest_collection_modifyitems(items):
     """In a parallel run, starts the longest tests first and keeps tests that share a fixture on one worker."""
     if "PYTEST_XDIST_WORKER" not in os.environ:
         return
-    items.sort(key=lambda item: (-may_take(item), not shares_a_fixture(item)))
+    items.sort(key=lambda item: (-time_limit_s(item), not shares_a_fixture(item)))
     for item in filter(shares_a_fixture, items):
         item.add_marker(pytest.mark.xdist_group(item.path.stem))
 
@@ -81,12 +81,12 @@ def pytest_collection_modifyitems(items):
 @pytest.hookimpl(hookwrapper=True)
 def pytest_runtest_protocol(item):
     """Applies a timeout to each test and its fixtures, so that a hung server fails only that test."""
-    seconds = max(may_take(item), TEST_SECONDS)
+    seconds = max(time_limit_s(item), TEST_SECONDS)
 
-    def over(_number, _frame):
+    def on_timeout(_number, _frame):
         pytest.fail(f"the test took more than {seconds} s")
 
-    before = signal.signal(signal.SIGALRM, over)
+    before = signal.signal(signal.SIGALRM, on_timeout)
     signal.alarm(seconds)
     yield
     signal.alarm(0)
@@ -123,7 +123,7 @@ def server_factory(node):
 
 
 @pytest.fixture
-def open_program(monkeypatch):
+def public_program(monkeypatch):
     """Copies rollcalld to a world-readable directory so that another user can run it. List it before `server`."""
     with tempfile.TemporaryDirectory(prefix="rollcall-bin-") as folder:
         os.chmod(folder, 0o755)

@@ -42,7 +42,7 @@ def test_a_and_aaaa_pairs_rotate_independently(server):
     assert set(v4.values()) == {10} and set(v6.values()) == {10}
 
 
-def test_a_shared_address_weighs_the_sum(server):
+def test_shared_address_gets_the_sum_of_the_weights(server):
     s = server(options={"server.workers": 1})
     for port in (80, 81, 82):
         s.call("REGISTER", "web", "10.0.0.1", port)
@@ -51,7 +51,7 @@ def test_a_shared_address_weighs_the_sum(server):
     assert sorted(s.ask("web.service.local", "A")) == ["10.0.0.1", "10.0.0.2"]
 
 
-def test_a_change_in_between_keeps_the_position(server):
+def test_update_keeps_the_rotation_index(server):
     s = server(options={"server.workers": 1})
     for i in (1, 2, 3):
         s.call("REGISTER", "web", f"10.0.0.{i}", 80, "ID", f"i{i}")
@@ -96,7 +96,7 @@ def test_on_empty(server, policy, expected):
     assert (s.dns.rcode("web.service.local"), len(s.ask("web.service.local"))) == expected
 
 
-def test_on_empty_nxdomain_when_nothing_is_below(server):
+def test_on_empty_nxdomain_without_subdomains(server):
     s = server(config="[service web]\non_empty = nxdomain\n[service api]\n")
     assert s.dns.rcode("web.service.local") == "NXDOMAIN"
     assert s.dns.rcode("api.service.local") == "NOERROR"

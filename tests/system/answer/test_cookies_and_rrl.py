@@ -22,10 +22,10 @@ from waiting import wait_until
 
 NAME = "web.service.local"
 COOKIE = 10
-OURS = b"\1\2\3\4\5\6\7\10"  # the client cookie
+CLIENT_COOKIE = b"\1\2\3\4\5\6\7\10"
 OLD, NEW = "0123456789abcdef" * 2, "fedcba9876543210" * 2
-FAR, FAR_ROUTER = "198.51.100.7", "198.51.100.1/24"
-NOBODY = "192.0.2.0/24"
+REMOTE, REMOTE_ROUTER = "198.51.100.7", "198.51.100.1/24"
+UNUSED_NETWORK = "192.0.2.0/24"
 
 KNOT = """server:
     listen: 127.0.0.1@{port}
@@ -53,14 +53,14 @@ def with_cookie(cookie, name=NAME, **more):
     return dns.message.make_query(name, "A", use_edns=0, options=[dns.edns.GenericOption(COOKIE, cookie)], **more)
 
 
-def given(s):
+def new_cookie(s):
     """Returns the cookie that the server issues to a new client."""
-    cookie = cookie_in(s.dns.exchange(with_cookie(OURS)))
-    assert len(cookie) == 24 and cookie.startswith(OURS + b"\1\0\0\0")
+    cookie = cookie_in(s.dns.exchange(with_cookie(CLIENT_COOKIE)))
+    assert len(cookie) == 24 and cookie.startswith(CLIENT_COOKIE + b"\1\0\0\0")
     return cookie
 
 
-def is_good(s, cookie):
+def is_valid(s, cookie):
     """Validates a cookie using a query without a question section (RFC 7873 section 5.4)."""
     query = with_cookie(cookie)
     query.question = []
@@ -86,36 +86,36 @@ def test_forwarded_answers_have_the_clients_cookie(server, tcp):
     with Upstream() as u:
         s = server(options={"forward.upstreams": u.address, **ONCE})
         for _ in range(2):  # the second response comes from the cache
-            answer = s.dns.exchange(with_cookie(OURS, "www.example.org"), tcp=tcp)
-            assert len(answer.answer) == 1 and is_good(s, cookie_in(answer))
+            answer = s.dns.exchange(with_cookie(CLIENT_COOKIE, "www.example.org"), tcp=tcp)
+            assert len(answer.answer) == 1 and is_valid(s, cookie_in(answer))
         assert len(u.queries) == 1
 
 
-def test_a_secret_of_its_own(server):
+def test_each_server_generates_its_own_secret(server):
     one, other = server(), server()
-    assert is_good(one, given(one)) and not is_good(other, given(one))
+    assert is_valid(one, new_cookie(one)) and not is_valid(other, new_cookie(one))
 
 
-def test_a_shared_secret_and_another_one_after_it(server, tmp_path):
+def test_shared_secret_rollover(server, tmp_path):
     """Follows the procedure in the manual. At every step, each server accepts the other's cookies."""
     files = [tmp_path / "one", tmp_path / "other"]
     for file in files:
         file.write_text(OLD)
         file.chmod(0o600)
     servers = [server(options={"dns.cookie_secret_file": file}) for file in files]
-    first = given(servers[0])
+    first = new_cookie(servers[0])
     for step in (f"{OLD}\n{NEW}\n", f"{NEW}\n{OLD}\n", f"{NEW}\n"):
         for s, file in zip(servers, files):
             before = s.log().count("event=reloaded")
             file.write_text(step)
             s.signal(signal.SIGHUP)
             s.wait_log("event=reloaded", before + 1)
-            wait_until(lambda s=s, step=step: is_good(s, first) == (OLD in step), what="the worker has the new secrets")
-            cookies = [given(x) for x in servers]
-            assert all(is_good(x, c) for x in servers for c in cookies), f"{step!r} in {file}"
+            wait_until(lambda s=s, step=step: is_valid(s, first) == (OLD in step), what="the new secrets are in use")
+            cookies = [new_cookie(x) for x in servers]
+            assert all(is_valid(x, c) for x in servers for c in cookies), f"{step!r} in {file}"
 
 
-def test_knot_knows_our_clients_and_we_know_its(server, tmp_path):
+def test_cookies_interoperate_with_knot(server, tmp_path):
     """Different implementations can share a secret (RFC 9018)."""
     tool, port, secret = Tool("knotd"), free_port(), tmp_path / "cookies"
     secret.write_text(OLD)
@@ -125,10 +125,10 @@ def test_knot_knows_our_clients_and_we_know_its(server, tmp_path):
     process = subprocess.Popen([tool.program, "-c", tmp_path / "knot.conf"], env=tool.env, stdout=subprocess.DEVNULL,
                                stderr=subprocess.DEVNULL)
     try:
-        packet = wait_until(lambda: knot.send_udp(with_cookie(OURS).to_wire(), timeout=1), what="knotd answers")
-        stranger = dns.message.from_wire(packet)
-        assert stranger.rcode() == dns.rcode.BADCOOKIE and is_good(s, cookie_in(stranger))
-        assert knot.exchange(with_cookie(given(s))).rcode() == dns.rcode.REFUSED  # it has no zones
+        packet = wait_until(lambda: knot.send_udp(with_cookie(CLIENT_COOKIE).to_wire(), timeout=1), what="knotd is up")
+        unverified = dns.message.from_wire(packet)
+        assert unverified.rcode() == dns.rcode.BADCOOKIE and is_valid(s, cookie_in(unverified))
+        assert knot.exchange(with_cookie(new_cookie(s))).rcode() == dns.rcode.REFUSED  # it has no zones
     finally:
         process.kill()
         process.wait()
@@ -139,7 +139,7 @@ def test_knot_knows_our_clients_and_we_know_its(server, tmp_path):
 @pytest.fixture
 def strict(server):
     """A server that limits unverified clients, including local ones, to one response per second."""
-    s = server(options={"dns.rate_limit": 1, "dns.rate_limit_except": NOBODY, "server.workers": 1})
+    s = server(options={"dns.rate_limit": 1, "dns.rate_limit_except": UNUSED_NETWORK, "server.workers": 1})
     s.call("REGISTER", "web", "10.0.0.1", 80)
     return s
 
@@ -149,24 +149,24 @@ def flood(s):
     """Floods the server from the test's own network. Yields once rate limiting has started."""
     def send():
         with s.dns.udp_socket() as sender:
-            while not is_over.wait(0.002):
+            while not stopping.wait(0.002):
                 sender.send(query)
 
-    query, is_over = dns.message.make_query(NAME, "A").to_wire(), threading.Event()
+    query, stopping = dns.message.make_query(NAME, "A").to_wire(), threading.Event()
     sender = threading.Thread(target=send)
     sender.start()
     try:
         s.wait_log("event=rate_limited network=127.0.0.0/24")
         yield
     finally:
-        is_over.set()
+        stopping.set()
         sender.join()
 
 
-def test_a_flood_gets_few_and_short_answers(strict):
+def test_flood_gets_truncated_responses(strict):
     with flood(strict):
         wait_until(lambda: counter(strict, "rate_limited") > 100)
-    wait_until(lambda: counter(strict, "truncated") == counter(strict, "rate_limited"), what="the last one is answered")
+    wait_until(lambda: counter(strict, "truncated") == counter(strict, "rate_limited"), what="all queries are answered")
     with urllib.request.urlopen(f"http://{strict.http}/metrics") as page:
         assert int(re.search(r"^rollcall_dns_rate_limited_total (\d+)$", page.read().decode(), re.M).group(1)) > 100
 
@@ -174,19 +174,19 @@ def test_a_flood_gets_few_and_short_answers(strict):
 def test_dig_gets_its_answer_during_a_flood(strict):
     """dig retries over TCP without a cookie, and over UDP with one. The first query in each second is not limited, so
     the test repeats until it sees a retry."""
-    def asks(*options):
+    def run_dig(*options):
         out = strict.dns.dig(NAME, *options)
         assert "\t10.0.0.1\n" in out
         return out
 
     with flood(strict):
-        wait_until(lambda: "Truncated, retrying in TCP mode" in asks("+nocookie"))
-        wait_until(lambda: "BADCOOKIE, retrying" in asks("+cookie"))
+        wait_until(lambda: "Truncated, retrying in TCP mode" in run_dig("+nocookie"))
+        wait_until(lambda: "BADCOOKIE, retrying" in run_dig("+cookie"))
         assert counter(strict, "badcookie") > 0
 
 
-def test_who_has_a_cookie_is_not_limited(strict):
-    cookie = given(strict)
+def test_client_with_a_cookie_is_not_rate_limited(strict):
+    cookie = new_cookie(strict)
     with flood(strict):
         for _ in range(100):
             answer = strict.dns.exchange(with_cookie(cookie))
@@ -194,13 +194,13 @@ def test_who_has_a_cookie_is_not_limited(strict):
             cookie = cookie_in(answer)
 
 
-def test_who_comes_by_tcp_is_not_limited(strict):
+def test_tcp_client_is_not_rate_limited(strict):
     with flood(strict), strict.dns.tcp() as t:
         for _ in range(100):
             assert len(t.query(NAME).answer) == 1
 
 
-def test_neighbours_are_not_limited(server):
+def test_local_clients_are_not_rate_limited(server):
     s = server(options={"dns.rate_limit": 1, "server.workers": 1})
     s.call("REGISTER", "web", "10.0.0.1", 80)
     assert all(s.ask(NAME) == ["10.0.0.1"] for _ in range(100)) and counter(s, "rate_limited") == 0
@@ -209,33 +209,33 @@ def test_neighbours_are_not_limited(server):
 # ── remote clients ──
 
 @pytest.mark.skipif(hosts.skip_reason() is not None or os.geteuid() != 0, reason=hosts.skip_reason() or "needs root")
-def test_an_open_resolver_is_not_found_here(server):
+def test_server_is_not_an_open_resolver(server):
     """By default, a client outside the server's networks is refused for out-of-zone names. With [dns] allow it is
     refused for all names."""
-    here, there = near = hosts.Hosts(2)
-    there.run("ip", "address", "add", f"{FAR}/32", "dev", "eth0")
-    here.run("ip", "route", "add", FAR, "via", there.address)
+    server_host, client_host = network = hosts.Hosts(2)
+    client_host.run("ip", "address", "add", f"{REMOTE}/32", "dev", "eth0")
+    server_host.run("ip", "route", "add", REMOTE, "via", client_host.address)
     try:
-        with here, Upstream() as u:
+        with server_host, Upstream() as u:
             options = {"forward.upstreams": u.address, **ONCE}
-            address = f"{here.address}:0"
+            address = f"{server_host.address}:0"
             servers = [server(dns=address, options=options),
                        server(dns=address, options={**options, "dns.allow": "10.77.0.0/24"})]
             for s in servers:
                 s.call("REGISTER", "web", "10.0.0.1", 80)
-            with there:
+            with client_host:
                 for s in servers:
                     assert s.ask("www.example.org") == [ADDRESS] and s.ask(NAME) == ["10.0.0.1"]
-                    probe = s.dns.dig("-b", FAR, "www.example.org")
+                    probe = s.dns.dig("-b", REMOTE, "www.example.org")
                     assert "status: REFUSED" in probe and "EDE: 18 (Prohibited)" in probe \
                         and "recursion requested but not available" in probe
-                assert "10.0.0.1" in servers[0].dns.dig("-b", FAR, NAME, "+short")
-                probe = servers[1].dns.dig("-b", FAR, NAME)
+                assert "10.0.0.1" in servers[0].dns.dig("-b", REMOTE, NAME, "+short")
+                probe = servers[1].dns.dig("-b", REMOTE, NAME)
                 assert "status: REFUSED" in probe and "EDE: 18 (Prohibited)" in probe
             assert len(u.queries) == 2
-            here.run("ip", "address", "add", FAR_ROUTER, "dev", "eth0")
-            with there:  # the client is now in a directly connected network
-                wait_until(lambda: ADDRESS in servers[0].dns.dig("-b", FAR, "www.example.org"),
-                           what="it is no stranger any more")
+            server_host.run("ip", "address", "add", REMOTE_ROUTER, "dev", "eth0")
+            with client_host:  # the client is now in a directly connected network
+                wait_until(lambda: ADDRESS in servers[0].dns.dig("-b", REMOTE, "www.example.org"),
+                           what="the client is treated as local")
     finally:
-        near.close()
+        network.close()

@@ -28,7 +28,7 @@ def tcp_answer(s, name, rdtype):
     return packet, dns.message.from_wire(packet)
 
 
-def test_a_thousand_srv_with_addresses_past_offset_16383(server):
+def test_thousand_srv_with_addresses_past_offset_16383(server):
     s = server()
     register(s, "big", 1000)
     packet, answer = tcp_answer(s, "big.service.local", "SRV")
@@ -47,7 +47,7 @@ def test_a_thousand_srv_with_addresses_past_offset_16383(server):
 
 
 @pytest.mark.parametrize("rdtype", ["SRV", "A"])
-def test_beyond_64_kib_is_a_fair_subset(server, rdtype):
+def test_rrset_over_64_kib_returns_rotating_subsets(server, rdtype):
     s = server(options={"server.workers": 1, "dns.answer": "all"})
     register(s, "huge", 6000)
     seen = set()
@@ -59,10 +59,10 @@ def test_beyond_64_kib_is_a_fair_subset(server, rdtype):
         seen.update(got)
     if rdtype == "A":
         assert len(packet) > 65000
-    assert len(seen) > len(got), "every answer is the same subset"
+    assert len(seen) > len(got), "every response contains the same subset"
 
 
-def test_five_thousand_addresses_few_at_a_time(server):
+def test_rotation_over_five_thousand_addresses(server):
     s = server(options={"server.workers": 1})
     register(s, "huge", 5000)
     seen = [address for _ in range(625) for address in s.ask("huge.service.local")]

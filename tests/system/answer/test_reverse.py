@@ -31,7 +31,7 @@ def test_dig_x(server):
     assert s.dns.dig("-x", "10.0.0.5", "+short").split() == ["b.user-db.service.local."]
 
 
-def test_other_addresses_are_answered_as_ever(server):
+def test_unregistered_addresses_are_nxdomain_or_forwarded(server):
     with Upstream(found) as u:
         s = server(options={"forward.upstreams": u.address, **ONCE})
         private = s.query(ptr("10.0.0.5"), "PTR")
@@ -46,20 +46,20 @@ def test_other_addresses_are_answered_as_ever(server):
         assert len(u.queries) == 1
 
 
-def test_the_query_box_says_the_same(server):
+def test_http_query_matches_dig(server):
     s = server()
     s.call("REGISTER", "web", "10.0.0.5", 80, "ID", "a")
-    asked = urllib.parse.urlencode({"name": ptr("10.0.0.5"), "type": "PTR"})
-    with urllib.request.urlopen(f"http://{s.http}/v1/query?{asked}", timeout=TIMEOUT_S) as reply:
-        told = json.load(reply)
+    parameters = urllib.parse.urlencode({"name": ptr("10.0.0.5"), "type": "PTR"})
+    with urllib.request.urlopen(f"http://{s.http}/v1/query?{parameters}", timeout=TIMEOUT_S) as reply:
+        result = json.load(reply)
     line = s.dns.dig("-x", "10.0.0.5", "+noall", "+answer").split()
-    assert line in [shown.split() for shown in told["text"].splitlines()]
-    assert told["explanation"] == ["The instance a of web is registered at this address."]
+    assert line in [shown.split() for shown in result["text"].splitlines()]
+    assert result["explanation"] == ["The instance a of web is registered at this address."]
 
 
-def test_the_c_library_finds_the_name(server, tmp_path):
+def test_c_library_finds_the_name(server, tmp_path):
     if os.geteuid() != 0 or hosts.skip_reason() is not None:
-        pytest.skip(hosts.skip_reason() or "only root has a port 53 of its own")
+        pytest.skip(hosts.skip_reason() or "binding port 53 requires root")
     mounts = []
     for name, text in {"resolv.conf": "nameserver 127.0.0.1\n", "nsswitch.conf": "hosts: files dns\n"}.items():
         (tmp_path / name).write_text(text)

@@ -29,7 +29,7 @@ a.b.c   A     192.0.2.1
 
 
 @pytest.fixture(scope="module")
-def world(module_server):
+def daemon(module_server):
     s = module_server(files={"zone": ZONE}, options={"server.workers": 1, "dns.zone_file": "{folder}/zone"})
     for i in (1, 2):
         s.call("REGISTER", "shop", f"10.0.0.{i}", 80, "TTL", "1h")
@@ -52,59 +52,59 @@ RECORDS = [
 
 
 @pytest.mark.parametrize("name,rdtype,expected", RECORDS)
-def test_static_records(world, name, rdtype, expected):
-    answer = world.query(f"{name}service.local", rdtype)
+def test_static_records(daemon, name, rdtype, expected):
+    answer = daemon.query(f"{name}service.local", rdtype)
     assert records(answer, rdtype) == expected
     assert "aa" in flags(answer) and answer.answer[0].ttl == 60
 
 
 @pytest.mark.parametrize("name", ["c", "b.c"])
-def test_empty_non_terminals_exist(world, name):
-    assert world.dns.rcode(f"{name}.service.local") == "NOERROR"
+def test_empty_non_terminals_exist(daemon, name):
+    assert daemon.dns.rcode(f"{name}.service.local") == "NOERROR"
 
 
 @pytest.mark.parametrize("name,links", [("www", 1), ("deep1", 4)])
-def test_cname_ends_at_a_balanced_service(world, name, links):
+def test_cname_ends_at_a_balanced_service(daemon, name, links):
     seen = set()
     for _ in range(2):
-        answer = world.query(f"{name}.service.local", "A")
+        answer = daemon.query(f"{name}.service.local", "A")
         assert len(records(answer, "CNAME")) == links
         seen.add(records(answer, "A")[0])
     assert seen == {"10.0.0.1", "10.0.0.2"}
 
 
-def test_cname_to_srv(world):
-    assert len(records(world.query("www.service.local", "SRV"), "SRV")) == 2
+def test_cname_to_srv(daemon):
+    assert len(records(daemon.query("www.service.local", "SRV"), "SRV")) == 2
 
 
-def test_cname_out_of_the_domain_is_given_as_it_is(world):
-    answer = world.query("outside.service.local", "A")
+def test_out_of_zone_cname_is_not_followed(daemon):
+    answer = daemon.query("outside.service.local", "A")
     assert (answer.rcode(), records(answer, "CNAME"), records(answer, "A")) == (0, ["www.example.com."], [])
 
 
-def test_cname_to_nothing_is_nxdomain_with_the_link(world):
-    answer = world.query("nowhere.service.local", "A")
+def test_dangling_cname_is_nxdomain_with_the_cname(daemon):
+    answer = daemon.query("nowhere.service.local", "A")
     assert answer.rcode() == 3 and records(answer, "CNAME") == ["absent.service.local."]
     assert answer.authority[0].rdtype == 6
 
 
-def test_case_folds_but_underscore_does_not(world):
-    assert world.ask("_SIP._TCP.service.local", "SRV")
-    assert world.dns.rcode("-sip.-tcp.service.local", "SRV") == "NXDOMAIN"
+def test_case_folds_but_underscore_does_not(daemon):
+    assert daemon.ask("_SIP._TCP.service.local", "SRV")
+    assert daemon.dns.rcode("-sip.-tcp.service.local", "SRV") == "NXDOMAIN"
 
 
-def test_a_static_name_wins(world):
+def test_static_name_blocks_registration(daemon):
     with pytest.raises(redis.ResponseError, match="BADARG"):
-        world.call("REGISTER", "mail", "10.0.0.1", 80)
-    assert world.ask("mail.service.local") == ["192.0.2.25"]
+        daemon.call("REGISTER", "mail", "10.0.0.1", 80)
+    assert daemon.ask("mail.service.local") == ["192.0.2.25"]
 
 
-def test_a_bad_zone_file_is_named_with_its_line(server):
+def test_zone_file_error_includes_the_line_number(server):
     with pytest.raises(rollcall_server.ServerError, match=r"zone:2"):
         server(files={"zone": "$TTL 60\n*.x A 192.0.2.1\n"}, options={"dns.zone_file": "{folder}/zone"})
 
 
-def test_a_loop_over_two_files_is_refused(server):
+def test_cname_loop_across_two_files_is_rejected(server):
     files = {"one": "a A 10.0.0.1\nround CNAME round.corp.example.\n", "two": "round CNAME round.service.local.\n"}
     with pytest.raises(rollcall_server.ServerError,
                        match="one:2: the CNAME of 'round.service.local.' forms a loop"):

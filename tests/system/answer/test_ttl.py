@@ -7,14 +7,14 @@ def ttl_of(s, name, rdtype="A"):
     return s.query(name, rdtype).answer[0].ttl
 
 
-def test_the_configured_ttl(server):
+def test_configured_ttl(server):
     s = server(config="[dns]\nttl = 7\n[service slow]\nttl = 60\n")
     s.call("REGISTER", "web", "10.0.0.1", 80, "TTL", "1h")
     s.call("REGISTER", "slow", "10.0.0.1", 80, "TTL", "1h")
     assert (ttl_of(s, "web.service.local"), ttl_of(s, "slow.service.local")) == (7, 60)
 
 
-def test_the_lease_bounds_the_ttl(server):
+def test_lease_bounds_the_ttl(server):
     s = server(options={"dns.ttl": 60})
     s.call("REGISTER", "web", "10.0.0.1", 80, "ID", "a", "TTL", "50s")
     s.call("REGISTER", "web", "10.0.0.2", 80, "ID", "b", "TTL", "1h")
@@ -25,20 +25,20 @@ def test_the_lease_bounds_the_ttl(server):
     assert ttl_of(s, "web.service.local") == 60
 
 
-def test_the_ttl_counts_down_and_a_renewal_lifts_it(server):
+def test_ttl_counts_down_and_renewal_raises_it(server):
     s = server(options={"dns.ttl": 60})
     s.call("REGISTER", "web", "10.0.0.1", 80, "ID", "a", "TTL", "50s")
 
-    def is_lifted():
+    def is_raised():
         """a renewal raises the TTL"""
         before = wait_until(lambda: (left := ttl_of(s, "web.service.local")) < 49 and left, what="the TTL counts down")
         s.call("RENEW", "web", "a")
         return ttl_of(s, "web.service.local") > before
 
-    sometimes(is_lifted)
+    sometimes(is_raised)
 
 
-def test_a_permanent_registration_has_the_whole_ttl(server):
+def test_permanent_registration_has_the_full_ttl(server):
     s = server(options={"dns.ttl": 60})
     s.call("REGISTER", "web", "10.0.0.1", 80, "TTL", 0)
     assert ttl_of(s, "web.service.local") == 60

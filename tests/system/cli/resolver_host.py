@@ -14,8 +14,8 @@ from lone_host import LoneHost
 from upstream import ADDRESS, Upstream, found
 from waiting import wait_until
 
-SERVICE, SERVICE_ADDRESS, OUTSIDE = "web.service.local", "10.77.0.99", "www.example.org"
-WORLD = "10.78.0.1"  # the upstream for public names
+SERVICE, SERVICE_ADDRESS, EXTERNAL = "web.service.local", "10.77.0.99", "www.example.org"
+UPSTREAM = "10.78.0.1"  # the upstream for public names
 
 BUS = """<busconfig>
   <listen>unix:path=/run/dbus/system_bus_socket</listen>
@@ -40,7 +40,7 @@ MAIN = {
 include: "INCLUDES"
 forward-zone:
   name: "."
-  forward-addr: {WORLD}
+  forward-addr: {UPSTREAM}
 remote-control:
   control-enable: no
 """),
@@ -55,8 +55,8 @@ rebind-domain-ok=/example.org/
 log-facility=-
 dnssec
 trust-anchor=.,20326,8,2,E06D44B80B8F1D39A95C0B0D7C65D08458E880409BBC683457104237C7F8EC8D
-server={WORLD}
-server=/example.org/{WORLD}
+server={UPSTREAM}
+server=/example.org/{UPSTREAM}
 conf-file=INCLUDES
 """),
     "named": ("named.conf", f"""options {{
@@ -65,7 +65,7 @@ conf-file=INCLUDES
   listen-on-v6 {{ none; }};
   pid-file none;
   forward only;
-  forwarders {{ {WORLD}; }};
+  forwarders {{ {UPSTREAM}; }};
   dnssec-validation auto;
   validate-except {{ "example.org"; EXCEPTED }};
 }};
@@ -76,7 +76,7 @@ include "INCLUDES";
 ARGUMENTS = {"unbound": ["-d", "-c"], "dnsmasq": ["--keep-in-foreground", "-C"], "named": ["-g", "-c"]}
 
 
-def world(query):
+def public_dns(query):
     """Resolves every name except nobody.* and *.local."""
     question = query.question[0]
     if question.name.to_text().endswith(".local.") or question.name.to_text().startswith("nobody."):
@@ -91,22 +91,22 @@ class ResolverHost(LoneHost):
     def __init__(self, folder, make_server, port=53, options=None):
         super().__init__(str(folder))
         self.folder = str(folder)
-        self._plug_in()
+        self._add_interface()
         # With a read-only /sys, NetworkManager does not wait for udev.
         self.wrapper[-2] = "mount -t sysfs -o ro sysfs /sys && " + self.wrapper[-2]
         with self:
-            self.world = Upstream(world, WORLD, 53)
-            self.world.__enter__()
-            self.server = make_server(dns=f"127.0.0.1:{port}", options=options or {"forward.upstreams": WORLD},
+            self.public_dns = Upstream(public_dns, UPSTREAM, 53)
+            self.public_dns.__enter__()
+            self.server = make_server(dns=f"127.0.0.1:{port}", options=options or {"forward.upstreams": UPSTREAM},
                                       through=self.wrapper)
             self.server.call("REGISTER", "web", SERVICE_ADDRESS, 80, "TTL", 0)
 
-    def _plug_in(self):
+    def _add_interface(self):
         """systemd-resolved sends no queries without a non-loopback interface, and BIND listens only on addresses that
         are assigned to an interface."""
         self.run("ip", "address", "add", "127.0.0.2/8", "dev", "lo")
         self.run("ip", "link", "add", "eth0", "type", "veth", "peer", "name", "peer")
-        self.run("ip", "address", "add", f"{WORLD}/24", "dev", "eth0")
+        self.run("ip", "address", "add", f"{UPSTREAM}/24", "dev", "eth0")
         for link in ("peer", "eth0"):
             self.run("ip", "link", "set", link, "up")
 
@@ -131,14 +131,14 @@ class ResolverHost(LoneHost):
                                                                       self.folder).replace("EXCEPTED", excepted)
         process = self.start_logged(name, *ARGUMENTS[name], self.write(file, text))
         self.write("resolv.conf", "nameserver 127.0.0.2\n")
-        wait_until(lambda: process.poll() is not None or self.finds(OUTSIDE) == [ADDRESS], what=f"{name} answers")
+        wait_until(lambda: process.poll() is not None or self.resolve(EXTERNAL) == [ADDRESS], what=f"{name} answers")
         assert process.poll() is None, self.log()
         return process
 
     def start_resolved(self, has_dhcp=False):
         """Starts systemd-resolved. Its upstream comes from simulated DHCP, or from a file in
         run/systemd/resolved.conf.d, which is equivalent to the directory in /etc."""
-        dns = f"DNS={WORLD}\n"
+        dns = f"DNS={UPSTREAM}\n"
         if has_dhcp:
             number = self.output("cat", "/sys/class/net/eth0/ifindex").strip()
             self.write(f"run/systemd/netif/links/{number}",
@@ -148,7 +148,7 @@ class ResolverHost(LoneHost):
         self.write("run/dnssec-trust-anchors.d/world.negative", "example.org\nlocal\n")
         process = self.start_logged("systemd-resolved")
         self.write("resolv.conf", "nameserver 127.0.0.53\n")
-        wait_until(lambda: process.poll() is not None or self.finds(OUTSIDE) == [ADDRESS],
+        wait_until(lambda: process.poll() is not None or self.resolve(EXTERNAL) == [ADDRESS],
                    what="systemd-resolved answers")
         assert process.poll() is None, self.log()
         return process
@@ -157,14 +157,14 @@ class ResolverHost(LoneHost):
         """Starts NetworkManager, which reads networkmanager/*.conf and writes run/NetworkManager/resolv.conf."""
         self.write("run/dbus/config", BUS)
         self.start_logged("dbus-daemon", "--config-file=/run/dbus/config", "--nofork", "--nopidfile")
-        wait_until(lambda: os.path.exists(os.path.join(self.folder, "run/dbus/system_bus_socket")), what="a bus")
+        wait_until(lambda: os.path.exists(os.path.join(self.folder, "run/dbus/system_bus_socket")), what="D-Bus is up")
         main = self.write("NetworkManager.conf",
                           "[main]\nplugins=keyfile\ndns=default\nrc-manager=file\n[keyfile]\nunmanaged-devices=*\n")
         folder = os.path.dirname(self.write("networkmanager/empty.conf", ""))
         process = self.start_logged("NetworkManager", "--debug", f"--config={main}", f"--config-dir={folder}",
                                     f"--state-file={self.folder}/state", f"--pid-file={self.folder}/pid")
         wait_until(lambda: process.poll() is not None or "startup complete" in self.log(),
-                   what="NetworkManager is there")
+                   what="NetworkManager has started")
         assert process.poll() is None, self.log()
         return process
 
@@ -174,7 +174,7 @@ class ResolverHost(LoneHost):
 
     # ── lookups and diagnostics ──
 
-    def finds(self, name):
+    def resolve(self, name):
         """Returns the IPv4 addresses that the system resolver finds for a name."""
         lines = self.output("getent", "ahostsv4", name).splitlines()
         return [line.split()[0] for line in lines if "STREAM" in line]
@@ -189,5 +189,5 @@ class ResolverHost(LoneHost):
 
     def close(self):
         with self:
-            self.world.close()
+            self.public_dns.close()
         super().close()

@@ -25,29 +25,29 @@ def restore(s, *args, **kw):
     return s.cli("restore", *args, **kw).stdout
 
 
-def test_a_registry_that_began_anew_gets_everything_back(server):
+def test_restore_into_a_new_registry(server):
     s, other = server(), server()
     fill(s)
     path, before = backup(s), s.cli("export").stdout
     assert "would register 4 instances" in restore(other, "--dry-run", path) and other.call("LIST") == []
-    said = restore(other, path)
+    output = restore(other, path)
     assert ", taken from a different or reinitialized registry\n0 instances are already registered\n" \
-        "registered 4 instances\n1 of these instances" in said
+        "registered 4 instances\n1 of these instances" in output
     assert other.cli("export").stdout == before  # includes the draining state
     assert '"region": "eu", "region_addresses": {"us": "203.0.113.7"}' in before
     assert "4 instances are already registered\nregistered 0 instances\n" in restore(other, path)
 
 
-def test_what_was_deregistered_stays_away(server):
+def test_restore_skips_deregistered_instances(server):
     s = server()
     fill(s)
     path = backup(s)
     s.call("DEREGISTER", "web", "two")
     s.call("DEREGISTER", "user-service", "10-0-0-4-80")
     s.call("REGISTER", "user_service", "10.0.0.9", 80, "ID", "10-0-0-3-80", "TTL", 0)
-    said = restore(s, path)
-    assert ", taken from this registry\n2 instances are already registered\nskipped 2 instances deregistered" in said
-    assert said.endswith("to restore):\n  User_Service 10-0-0-4-80\n  web Two\n")
+    output = restore(s, path)
+    assert ", taken from this registry\n2 instances are already registered\nskipped 2 instances deregistered" in output
+    assert output.endswith("to restore):\n  User_Service 10-0-0-4-80\n  web Two\n")
     assert s.ask("user-service.service.local", "A") == ["10.0.0.9"]
     assert "registered 2 instances" in restore(s, "--deregistered", path)
     # An instance that is newer than the backup is not overwritten.
@@ -69,7 +69,7 @@ def test_json(server):
 
 
 @pytest.mark.parametrize("is_new", [False, True])
-def test_a_file_of_the_store_that_is_lost(server, is_new):
+def test_restore_detects_a_lost_database(server, is_new):
     """The registry ID survives a restart, but changes if the database is deleted."""
     s = server(options={"store.type": "sqlite", "store.path": "{folder}/registry.db"})
     fill(s)
@@ -83,7 +83,7 @@ def test_a_file_of_the_store_that_is_lost(server, is_new):
     assert ("registered 4 instances" if is_new else "skipped 1 instance deregistered") in restore(s, path)
 
 
-def test_an_empty_registry_replaces_no_backup(server):
+def test_empty_registry_does_not_overwrite_a_backup(server):
     s = server()
     fill(s)
     path = backup(s)
@@ -97,7 +97,7 @@ def test_an_empty_registry_replaces_no_backup(server):
         assert f.read() == before
 
 
-def test_other_files_and_refusals(server):
+def test_restore_reports_invalid_files_and_rejected_instances(server):
     s, small = server(), server(options={"registry.max_services": 1})
     fill(s)
     done = s.cli("restore", "-", stdin=s.cli("export").stdout, check=False)

@@ -41,7 +41,7 @@ def test_register_as_json(server):
     assert s.cli("register", "web", "10.0.0.1", "80", "--ttl", "0").stdout == "registered web 10-0-0-1-80, permanent\n"
 
 
-def test_renew_deregister_and_what_is_not_there(server):
+def test_renew_and_deregister_of_known_and_unknown_instances(server):
     s = server(options={"registry.lease_default": "30s"})
     s.cli("register", "web", "10.0.0.1", "80")
     assert s.cli("renew", "web", "10-0-0-1-80").stdout == "renewed, lease 30s\n"
@@ -52,7 +52,7 @@ def test_renew_deregister_and_what_is_not_there(server):
     assert done.returncode == REFUSED and done.stderr.startswith("rollcall: NOLEASE ")
 
 
-def test_hold_keeps_the_id_away(server):
+def test_hold_blocks_reregistration(server):
     s = server()
     s.cli("register", "web", "10.0.0.1", "80")
     s.cli("deregister", "--hold", "1h", "web", "10-0-0-1-80")
@@ -60,7 +60,7 @@ def test_hold_keeps_the_id_away(server):
     assert done.returncode == REFUSED and "blocked from re-registering" in done.stderr
 
 
-def test_drain_takes_out_of_dns_and_off_brings_back(server):
+def test_drain_removes_from_dns_and_off_restores(server):
     s = server(options={"dns.ttl": 1})
     s.cli("register", "web", "10.0.0.1", "80")
     assert s.ask("web.service.local", "A") == ["10.0.0.1"]
@@ -86,7 +86,7 @@ def test_pick_prints_an_address_and_nothing_else(server):
     assert done.returncode == REFUSED and done.stdout == "" and "UNAVAILABLE" in done.stderr
 
 
-def test_ls_is_aligned_and_names_what_is_not_well(server):
+def test_ls_aligns_columns_and_shows_unhealthy_instances(server):
     s = server()
     assert s.cli("ls").stdout == "" and s.cli("ls").stderr == "no services\n"
     assert json.loads(s.cli("ls", "--json").stdout) == []
@@ -127,7 +127,7 @@ def test_status(server):
     assert s.cli("status", "nonsense", check=False).returncode == REFUSED
 
 
-def test_usage_errors_say_what_would_be_right(server):
+def test_usage_errors_suggest_a_fix(server):
     s = server()
     for args, message in [
         (["lss"], 'unknown command "lss"; did you mean "ls"?'),
@@ -152,15 +152,15 @@ def test_usage_errors_say_what_would_be_right(server):
     assert done.returncode == REFUSED and "BADARG" in done.stderr
 
 
-def test_help_for_all_and_for_each(server):
+def test_help_covers_every_command(server):
     overview = plain("help")
     assert overview.returncode == 0 and "usage: rollcall" in overview.stdout
-    verbs = [line.split()[0] for line in overview.stdout.splitlines() if line.startswith("  ") and line[2].isalpha()]
-    assert "register" in verbs and len(verbs) > 15
-    for verb in verbs:
-        page = plain("help", verb)
-        assert page.returncode == 0 and page.stdout.startswith(f"usage: rollcall {verb}")
-        assert plain(verb, "--help").stdout == page.stdout
+    commands = [line.split()[0] for line in overview.stdout.splitlines() if line.startswith("  ") and line[2].isalpha()]
+    assert "register" in commands and len(commands) > 15
+    for command in commands:
+        page = plain("help", command)
+        assert page.returncode == 0 and page.stdout.startswith(f"usage: rollcall {command}")
+        assert plain(command, "--help").stdout == page.stdout
     assert plain("help", "lss").returncode == USAGE
     assert plain("--version").stdout.startswith("rollcall ")
 
@@ -170,17 +170,17 @@ def test_help_for_all_and_for_each(server):
     ("unix:/nonexistent", "cannot reach rollcalld at unix:/nonexistent: No such file or directory"),
     ("/nonexistent", "cannot reach rollcalld at /nonexistent: No such file or directory"),
 ])
-def test_nobody_there(address, text):
+def test_unreachable_server(address, text):
     done = plain("-s", address, "ls")
     assert done.returncode == UNREACHABLE and text in done.stderr
 
 
 @pytest.mark.parametrize("address", ["unix:", "[::1", "[::1]x", ":80", "127.0.0.1:http", "127.0.0.1:"])
-def test_addresses_that_are_none(address):
+def test_invalid_server_address(address):
     assert plain("-s", address, "ls").returncode in (USAGE, UNREACHABLE)
 
 
-def test_the_server_by_environment_and_socket(server):
+def test_server_address_from_the_environment(server):
     s = server()
     for address in (f"{s.registry_host}:{s.registry_port}", f"unix:{s.unix_path}", str(s.unix_path)):
         assert plain("ls", "--json", env={"ROLLCALL_SERVER": address}).stdout == "[]\n"
@@ -200,7 +200,7 @@ def test_passwords(server, tmp_path):
     assert s.cli("--password-file", "/nonexistent", "ls", check=False).returncode == USAGE
 
 
-def test_a_server_of_another_protocol(server):
+def test_wrong_port_is_diagnosed(server):
     s = server()
     for address in (s.ready["dns"][0], s.http):
         done = plain("-s", address, "--timeout", "1s", "ls")

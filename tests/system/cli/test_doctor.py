@@ -11,7 +11,7 @@ import tempfile
 import pytest
 
 import hosts
-from resolver_host import SERVICE, SERVICE_ADDRESS, WORLD, ResolverHost, world
+from resolver_host import SERVICE, SERVICE_ADDRESS, UPSTREAM, ResolverHost, public_dns
 from upstream import Upstream, failed
 from waiting import wait_until
 
@@ -60,15 +60,15 @@ def listen(path):
     return s
 
 
-def test_nothing_is_wrong(host, root):
+def test_correct_configuration_has_no_findings(host, root):
     assert findings(host, root()) == {}
     assert findings(host, root(nsswitch="")) == {}  # the C library defaults to files and DNS
 
 
 @pytest.mark.parametrize("resolv, state, what", [
-    (f"nameserver {WORLD}\n", "error", f"the name server {WORLD} cannot resolve service.local: NXDOMAIN"),
-    (f"nameserver 127.0.0.1\nnameserver {WORLD}\n", "warning",
-     f"the name server {WORLD} cannot resolve service.local (NXDOMAIN); "
+    (f"nameserver {UPSTREAM}\n", "error", f"the name server {UPSTREAM} cannot resolve service.local: NXDOMAIN"),
+    (f"nameserver 127.0.0.1\nnameserver {UPSTREAM}\n", "warning",
+     f"the name server {UPSTREAM} cannot resolve service.local (NXDOMAIN); "
      "some programs query all name servers in parallel and may fail"),
     ("nameserver 127.0.0.8\n", "error", "the name server 127.0.0.8 cannot resolve service.local: Connection refused"),
     ("nameserver 127.0.0.1:5300\n", "error",
@@ -91,31 +91,31 @@ def test_nsswitch_conf(host, root, line, state, what):
     assert findings(host, root(nsswitch=f"hosts: {line}\n")) == {"nsswitch": (state, what)}
 
 
-def test_systemd_resolved_decides_behind_the_back_of_resolv_conf(host, root):
+def test_systemd_resolved_bypasses_resolv_conf(host, root):
     folder = root(nsswitch="hosts: files resolve [!UNAVAIL=return] dns\n")
     assert findings(host, folder) == {}  # systemd-resolved is not running
     with listen(folder / "run/systemd/resolve/io.systemd.Resolve"):
         assert findings(host, folder)["nsswitch"][0] == "warning"  # there is no stub listener to query
-        with host, Upstream(world, "127.0.0.53", 53):
+        with host, Upstream(public_dns, "127.0.0.53", 53):
             state, what = findings(host, folder)["nsswitch"]
     assert state == "error" and "bypasses resolv.conf and uses systemd-resolved" in what
 
 
-def test_an_old_entry_in_hosts(host, root):
+def test_stale_hosts_entry_is_an_error(host, root):
     folder = root(hosts=f"127.0.0.1 localhost\n10.0.0.1 old {SERVICE.upper()} # since 2019\n")
     assert findings(host,
                     folder) == {"hosts": ("error", f"/etc/hosts maps {SERVICE} to 10.0.0.1, which overrides DNS")}
     assert "hosts" not in findings(host, folder, "other")
 
 
-def test_nscd_keeps_names(host, root):
+def test_nscd_host_cache_is_a_warning(host, root):
     folder = root(nscd_conf="enable-cache passwd yes\n  enable-cache\thosts\tyes\n")
     with listen(folder / "run/nscd/socket"):
         assert findings(host, folder)["nscd"][0] == "warning"
         assert findings(host, root(nscd_conf="enable-cache hosts no\n")) == {}
 
 
-def test_the_only_name_server_does_not_forward(host, root, server):
+def test_only_name_server_does_not_forward(host, root, server):
     with host:
         other = server(dns="127.0.0.7:53", options={"forward.upstreams": "no"})
     status, found = host.doctor("--root", root(resolv="nameserver 127.0.0.7\n"),
@@ -126,7 +126,7 @@ def test_the_only_name_server_does_not_forward(host, root, server):
         and "\n[forward]\nupstreams = " in wrong["lines"]
 
 
-def test_the_root_is_unknown_in_a_closed_network(host, root, server):
+def test_failed_root_ns_query_is_a_warning(host, root, server):
     with host, Upstream(failed("REFUSED"), "127.0.0.10", 53):
         other = server(dns="127.0.0.11:53", options={"forward.upstreams": "127.0.0.10"})
         found = findings(host, root(resolv="nameserver 127.0.0.11\n"), "-s", f"127.0.0.1:{other.registry_port}")
@@ -134,17 +134,17 @@ def test_the_root_is_unknown_in_a_closed_network(host, root, server):
     assert found == {} and state == "warning" and what.endswith("for the root NS records failed: REFUSED")
 
 
-def test_the_server_keeps_its_upstreams(host, root, server):
+def test_advice_preserves_the_upstreams(host, root, server):
     """The server reads its upstreams from the resolv.conf that the advice would overwrite."""
-    folder = root(resolv=f"nameserver {WORLD}\n")
+    folder = root(resolv=f"nameserver {UPSTREAM}\n")
     with host:
         other = server(dns="127.0.0.12:53", dev=False, config=f"[forward]\nupstreams = {folder}/etc/resolv.conf\n")
     args = ["--root", folder, "-s", f"127.0.0.1:{other.registry_port}"]
     text = host.output(host.server.client, *args[2:], "doctor", *args[:2], "--snippet", "resolv")
-    assert text.startswith(f"# First: set upstreams = {WORLD} in [forward] of {other.path('rollcalld.conf')}, ")
+    assert text.startswith(f"# First: set upstreams = {UPSTREAM} in [forward] of {other.path('rollcalld.conf')}, ")
     _, found = host.doctor(*args)
     first, then = [f for f in found if f["check"] == "resolv.conf"]
-    assert (first["file"], first["lines"]) == (other.path("rollcalld.conf"), f"[forward]\nupstreams = {WORLD}\n")
+    assert (first["file"], first["lines"]) == (other.path("rollcalld.conf"), f"[forward]\nupstreams = {UPSTREAM}\n")
     assert first["command"] == "systemctl reload rollcalld" and "nameserver 127.0.0.12\n" in then["lines"]
     other.write("rollcalld.conf", first["lines"])
     other.signal(signal.SIGHUP)
@@ -161,7 +161,7 @@ def texts(found, check):
     return [f["message"] for f in found if f["check"] == check]
 
 
-def test_there_is_no_server(host, root):
+def test_unreachable_server_is_an_error(host, root):
     """Nothing on this host answers DNS on port 53 either."""
     with hosts.Namespace() as empty:
         empty.run("ip", "link", "set", "lo", "up")
@@ -173,7 +173,7 @@ def test_there_is_no_server(host, root):
     assert found[0]["command"].startswith("systemctl start rollcalld")
 
 
-def test_the_server_is_found_by_its_dns(host):
+def test_server_is_detected_through_dns(host):
     """This happens on a client-only host, or if the registration port is wrong."""
     host.write("resolv.conf", RESOLV)
     status, found = host.doctor("-s", "127.0.0.1:1", "web")
@@ -184,7 +184,7 @@ def test_the_server_is_found_by_its_dns(host):
                                       f"the system resolver resolves web: {SERVICE_ADDRESS}"]
 
 
-def test_only_the_dns_of_the_server_can_be_reached(host):
+def test_dns_option_needs_no_registry_connection(host):
     host.write("resolv.conf", RESOLV)
     status, found = host.doctor("-s", "127.0.0.1:1", "--dns", "127.0.0.1", "web")
     assert status == 0 and {f["state"] for f in found} == {"ok"}, found
@@ -192,24 +192,24 @@ def test_only_the_dns_of_the_server_can_be_reached(host):
 
 @pytest.mark.parametrize("address, what", [
     ("127.0.0.1:54", "cannot query 127.0.0.1 port 54: Connection refused"),
-    (WORLD, f"{WORLD} port 53 responds, but does not serve the domain service.local: NXDOMAIN"),
+    (UPSTREAM, f"{UPSTREAM} port 53 responds, but does not serve the domain service.local: NXDOMAIN"),
 ])
-def test_a_wrong_address(host, root, address, what):
+def test_wrong_dns_address_is_an_error(host, root, address, what):
     """Checks that depend on the server's responses are skipped."""
     status, found = host.doctor("--root", root(), "--dns", address)
     assert status == 1
     assert [f["check"] for f in found] == ["dns", "nsswitch"] and found[0]["message"] == what
 
 
-@pytest.mark.parametrize("registry", [WORLD, "127.0.0.5"])
-def test_it_answers_on_another_loopback_address_only(host, root, server, registry):
+@pytest.mark.parametrize("registry", [UPSTREAM, "127.0.0.5"])
+def test_server_on_another_loopback_address(host, root, server, registry):
     with host:
         far = server(dns="127.0.0.5:53", registry=f"{registry}:0", options={"registry.insecure": "yes"})
     status, found = host.doctor("--root", root(), "-s", f"{registry}:{far.registry_port}")
     assert status == 0 and "127.0.0.5:53" in found[0]["message"], found  # the server is recognized as local
 
 
-def test_resolv_conf_knows_no_ports(host, root, server):
+def test_nonstandard_port_advises_listening_on_port_53(host, root, server):
     with host:
         other = server(dns="127.0.0.9:5300", dev=False)
     status, found = host.doctor("--root", root(resolv="nameserver 127.0.0.9\n"),
@@ -220,7 +220,7 @@ def test_resolv_conf_knows_no_ports(host, root, server):
     assert f"(default: {wrong['file']}, if it exists)" in " ".join(host.output(other.program, "--help").split())
 
 
-def test_a_server_for_trying_reads_a_file_if_it_is_told_to(host, root, server):
+def test_advice_for_a_dev_server_adds_a_config_file(host, root, server):
     with host:
         other = server(dns="127.0.0.9:5300")
     _, found = host.doctor("--root", root(resolv="nameserver 127.0.0.9\n"), "-s", f"127.0.0.1:{other.registry_port}")
@@ -232,10 +232,10 @@ def test_a_server_for_trying_reads_a_file_if_it_is_told_to(host, root, server):
     ("dns", "dns", "[dns]\nallow = 127.0.0.1\n"),
     ("forward", "forwarding", "[forward]\nallow = local, 127.0.0.1\n"),
 ])
-def test_this_host_may_not_ask(host, root, server, section, check, lines):
+def test_denied_client_advises_the_allow_option(host, root, server, section, check, lines):
     with host:
         other = server(dns="127.0.0.8:53", config="", dev=False,
-                       options={"forward.upstreams": WORLD, f"{section}.allow": "192.0.2.0/24"})
+                       options={"forward.upstreams": UPSTREAM, f"{section}.allow": "192.0.2.0/24"})
     status, found = host.doctor("--root", root(resolv="nameserver 127.0.0.8\n"),
                                 "-s", f"127.0.0.1:{other.registry_port}")
     assert status == 1
@@ -245,20 +245,20 @@ def test_this_host_may_not_ask(host, root, server, section, check, lines):
     assert wrong["file"] == other.path("rollcalld.conf")
 
 
-def test_etcd_is_gone(cluster, server, root):
+def test_etcd_outage_is_reported(cluster, server, root):
     c = cluster(nodes=1)
-    alone = server(options={"etcd.endpoints": c.etcd.endpoints, "etcd.import": "plain:/theirs",
-                            "etcd.export": "plain:/ours"})
+    standalone = server(options={"etcd.endpoints": c.etcd.endpoints, "etcd.import": "plain:/theirs",
+                                 "etcd.export": "plain:/ours"})
 
     def doctor(node):
         done = node.cli("doctor", "--json", "--root", root(), check=False)
         return {f["check"]: f for f in reversed(json.loads(done.stdout))}
 
-    assert doctor(c[0])["etcd"]["message"] == "etcd is reachable" and "etcd" not in doctor(alone)
+    assert doctor(c[0])["etcd"]["message"] == "etcd is reachable" and "etcd" not in doctor(standalone)
     c.etcd.stop()
-    wait_until(lambda: alone.call("INFO", "import")["import_stalled"], what="the server that is alone notices")
-    assert "the import of services from etcd is stalled: " in doctor(alone)["etcd"]["message"]
-    wait_until(lambda: c[0].call("INFO", "cluster")["fresh"] == 0, what="the node notices")
+    wait_until(lambda: standalone.call("INFO", "import")["import_stalled"], what="the import stalls")
+    assert "the import of services from etcd is stalled: " in doctor(standalone)["etcd"]["message"]
+    wait_until(lambda: c[0].call("INFO", "cluster")["fresh"] == 0, what="the node detects the outage")
     found = doctor(c[0])
     assert found["etcd"]["state"] == "error" and "systemctl start etcd" in found["etcd"]["advice"]
     assert found["dns"]["state"] == "ok"  # served from the last known state
@@ -269,7 +269,7 @@ def test_etcd_is_gone(cluster, server, root):
 
 
 @pytest.mark.parametrize("name, command", [("nobody", "rollcall ls nobody"), ("v2.nobody", "rollcall ls")])
-def test_a_service_that_is_not_there(host, name, command):
+def test_unknown_service_is_an_error(host, name, command):
     host.write("resolv.conf", RESOLV)
     status, found = host.doctor(name)
     assert status == 1
@@ -277,14 +277,14 @@ def test_a_service_that_is_not_there(host, name, command):
                          "message": f"rollcalld has no address for {name}.service.local: NXDOMAIN"}
 
 
-def test_a_service_without_a_served_instance(host):
+def test_service_without_a_served_instance(host):
     host.server.call("REGISTER", "sick", "10.77.0.98", 80, "TTL", 0)
     host.server.call("DRAIN", "sick", "10-77-0-98-80")
     _, found = host.doctor("sick")
     assert found[-1]["message"] == "rollcalld has no address for sick.service.local: 1 registered, 0 served"
 
 
-def test_names_as_dig_prints_them(host):
+def test_trailing_dots_are_accepted(host):
     host.write("resolv.conf", RESOLV)
     status, found = host.doctor(f"{SERVICE}.", "--domain", "service.local.")
     assert status == 0 and texts(found, "lookup") == [f"the system resolver resolves {SERVICE}: {SERVICE_ADDRESS}"]
@@ -292,19 +292,19 @@ def test_names_as_dig_prints_them(host):
 
 @pytest.mark.parametrize("args",
                          [["we b"], ["web..service.local"], ["."], ["--domain", "a b"], ["--root", "/no/such/folder"]])
-def test_a_wrong_command_line(host, args):
+def test_invalid_arguments(host, args):
     done = host.server.cli("doctor", *args, check=False)
     assert (done.returncode, done.stdout) == (2, "")
 
 
-def test_a_domain_that_the_server_does_not_have(host, root):
+def test_unserved_domain_is_an_error(host, root):
     status, found = host.doctor("--root", root(), "--domain", "foo.example")
     assert status == 1
     assert " serves the domain service.local and " in found[0]["message"]
     assert "does not serve the domain foo.example: " in texts(found, "dns")[0]
 
 
-def test_programs_are_told_something_else(host):
+def test_system_resolver_mismatch_is_an_error(host):
     host.write("resolv.conf", RESOLV)
     host.write("hosts", f"10.0.0.1 {SERVICE}\n")
     status, found = host.doctor()
@@ -314,7 +314,7 @@ def test_programs_are_told_something_else(host):
                                     "an address that rollcalld does not serve for it")
 
 
-def test_programs_are_told_of_another_region(host, server):
+def test_address_from_another_region_is_accepted(host, server):
     """/etc/hosts simulates a resolver in the other region."""
     with host:
         other = server(dns="127.0.0.8:53", options={"dns.region": "eu", "region eu.subnets": "10.1.0.0/16",
@@ -336,7 +336,7 @@ def test_short_names(host):
     assert (found[-1]["file"], found[-1]["lines"]) == ("/etc/resolv.conf", "search service.local\n")
 
 
-def test_a_silent_name_server_keeps_nobody(host):
+def test_unresponsive_name_server_times_out(host):
     """Without --timeout, the C library would wait for 30 seconds."""
     with host, socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as silent:
         silent.bind(("127.0.0.6", 53))
@@ -351,10 +351,10 @@ def test_a_silent_name_server_keeps_nobody(host):
 # ── text output ──
 
 
-def test_the_text_has_the_fix(host, root):
+def test_text_output_includes_the_fix(host, root):
     done = host.output(host.server.client, "-s", f"127.0.0.1:{host.server.registry_port}", "doctor", "--root",
-                       root(resolv=f"nameserver {WORLD}\n"))
-    assert f"""error    resolv.conf the name server {WORLD} cannot resolve service.local: NXDOMAIN
+                       root(resolv=f"nameserver {UPSTREAM}\n"))
+    assert f"""error    resolv.conf the name server {UPSTREAM} cannot resolve service.local: NXDOMAIN
          in /etc/resolv.conf:
 """ in done
     assert "\n             nameserver 127.0.0.1\n             search service.local\n" in done

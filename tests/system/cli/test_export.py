@@ -31,83 +31,83 @@ def fill(s):
     s.call("REGISTER", "Billing", "10.0.0.8", 82, "TTL", 0)
 
 
-def written(s, *args):
+def export(s, *args):
     return s.cli("export", *args).stdout
 
 
 # ── the round trip ──
 
-def test_what_is_exported_is_imported_as_the_same(server):
+def test_export_import_round_trip(server):
     one, other = server(), server()
     fill(one)
     one.call("REGISTER", "worker", "10.0.0.9", 0, "TTL", 0)  # an instance without a port
-    first = written(one)
+    first = export(one)
     assert [json.loads(first)["services"][i]["id"] for i in range(3)] == ["10-0-0-8-82", "10-0-0-5-8080", "six"]
     done = other.cli("import", "-", stdin=first)
     assert done.stdout.startswith("registered 6 instances\n2 of these instances will expire ") and done.stderr == ""
-    assert written(other) == first
+    assert export(other) == first
     assert other.call("LIST", "user_service")[0][:6] == one.call("LIST", "user_service")[0][:6]
 
 
-def test_a_check_of_the_section_stays_with_the_server(server):
+def test_configured_service_check_is_not_exported(server):
     s = server(options={"service web.check": "ttl 1h"})
     s.call("REGISTER", "web", "10.0.0.1", 80, "TTL", 0)
     s.call("REGISTER", "web", "10.0.0.2", 80, "TTL", 0, "CHECK", "ttl 2h")
-    assert [i.get("checks") for i in json.loads(written(s))["services"]] == [None, ["ttl 2h"]]
+    assert [i.get("checks") for i in json.loads(export(s))["services"]] == [None, ["ttl 2h"]]
 
 
-def test_what_a_file_of_the_server_defines_is_there_too(server):
+def test_static_instances_are_exported(server):
     s = server(files={"web.json": '{"services": {"web": ["10.0.0.1:80", "10.0.0.2:80"]}}'},
                options={"registry.services_dir": "{folder}"})
-    text = written(s)
+    text = export(s)
     assert [i["address"] for i in json.loads(text)["services"]] == ["10.0.0.1", "10.0.0.2"]
     assert s.cli("import", "-", stdin=text).stdout == "registered 2 instances\n"
     done = s.cli("import", "-", stdin=text.replace("10.0.0.2", "10.0.0.3"), check=False)
     assert done.returncode == REFUSED and "standard input:3: web 10-0-0-2-80: BADARG " in done.stderr
 
 
-def test_services_and_tags_choose(server):
+def test_filter_by_service_and_tag(server):
     s = server()
     fill(s)
-    assert [i["id"] for i in json.loads(written(s, "web", "none", "WEB"))["services"]] == ["10-0-0-6-80", "10-0-0-7-81"]
-    assert "upstream USER-service {" in written(s, "--format", "nginx", "USER-service")  # keeps the user's spelling
-    assert [i["id"] for i in json.loads(written(s, "--tag", "V-2"))["services"]] == ["10-0-0-5-8080"]
+    assert [i["id"] for i in json.loads(export(s, "web", "none", "WEB"))["services"]] == ["10-0-0-6-80", "10-0-0-7-81"]
+    assert "upstream USER-service {" in export(s, "--format", "nginx", "USER-service")  # keeps the user's spelling
+    assert [i["id"] for i in json.loads(export(s, "--tag", "V-2"))["services"]] == ["10-0-0-5-8080"]
     done = s.cli("export", "we b", check=False)
     assert done.returncode == USAGE and "expected 1 to 62" in done.stderr
 
 
-def test_a_draining_instance_drains_after_an_import_too(server):
+def test_import_preserves_draining(server):
     s, other = server(), server()
     s.call("REGISTER", "web", "10.0.0.1", 80, "TTL", 0)
     s.call("DRAIN", "web", "10-0-0-1-80")
-    text = written(s)
+    text = export(s)
     assert '"10-0-0-1-80"' in text
     other.cli("import", "-", stdin=text)
-    assert written(other) == text and other.ask("web.service.local", "A") == []
-    assert written(s,
-                   "--format", "nginx").endswith(
+    assert export(other) == text and other.ask("web.service.local", "A") == []
+    assert export(s,
+                  "--format", "nginx").endswith(
         "upstream web {\n    server 127.0.0.1:1 down; # placeholder: no instances available\n}\n")
-    assert "server 10.0.0.1:80 weight=1 down;" in written(s, "--format", "nginx", "--all")
+    assert "server 10.0.0.1:80 weight=1 down;" in export(s, "--format", "nginx", "--all")
 
 
 # ── formats ──
 
-def test_only_who_is_served_is_in_a_file_for_others(server):
+def test_hosts_format_lists_only_served_instances(server):
     s = server()
     fill(s)
-    hosts = written(s, "--format", "hosts", "web", "Billing")
+    hosts = export(s, "--format", "hosts", "web", "Billing")
     assert hosts.splitlines()[1:] == [
         "10.0.0.8\t10-0-0-8-82.billing.service.local billing.service.local",
         "10.0.0.6\t10-0-0-6-80.web.service.local web.service.local",
         "2001:db8::6\t10-0-0-6-80.web.service.local web.service.local",
     ]
-    assert "10.0.0.7" in written(s, "--format", "hosts", "--all")
+    assert "10.0.0.7" in export(s, "--format", "hosts", "--all")
 
 
 def test_prometheus_gets_a_list_of_groups(server):
     s = server()
     fill(s)
-    groups = json.loads(written(s, "--format", "prometheus"))
+    groups = json.loads(export(s, "--format", "prometheus"))
     assert sorted(t for g in groups for t in g["targets"]) == ["10.0.0.5:8080", "10.0.0.6:80", "10.0.0.8:82",
                                                                "[2001:db8::1]:8080"]
     for group in groups:
@@ -116,14 +116,14 @@ def test_prometheus_gets_a_list_of_groups(server):
             assert re.fullmatch(r"[a-zA-Z_][a-zA-Z0-9_]*", name) and isinstance(value, str)
     labels = groups[1]["labels"]
     assert labels["service"] == "user_service" and labels["__meta_rollcall_metadata_k"] == 'x"\n;}'
-    metrics = json.loads(written(s, "--format", "prometheus", "--port", "metrics"))
+    metrics = json.loads(export(s, "--format", "prometheus", "--port", "metrics"))
     assert [g["targets"] for g in metrics] == [["10.0.0.5:9100"], ["10.0.0.6:9101"]]
 
 
-def test_the_zone_says_what_dns_says(server):
+def test_exported_zone_matches_dns_responses(server):
     s = server(domain="example.internal", options={"dns.domain": "example.internal"})
     fill(s)
-    zone = written(s, "--format", "zone", "--domain", "example.internal.", "--zone-ttl", "30s", "--ns", "ns.elsewhere")
+    zone = export(s, "--format", "zone", "--domain", "example.internal.", "--zone-ttl", "30s", "--ns", "ns.elsewhere")
     names = ("web", "_web._tcp", "blue.web", "_metrics._tcp.user_service", "user_service", "v_2.user-service",
              "six.user-service")
     z = dns.zone.from_text(zone, origin="example.internal.", relativize=False)
@@ -138,21 +138,21 @@ def test_the_zone_says_what_dns_says(server):
 
 # ── files ──
 
-def written_when(path):
+def file_metadata(path):
     """Returns a file's metadata, except for the access time, which the export's comparison changes."""
     seen = os.stat(path)
     return seen.st_ino, seen.st_mode, seen.st_size, seen.st_mtime_ns, seen.st_ctime_ns
 
 
-def test_the_file_is_touched_only_by_another_text(server):
+def test_file_is_rewritten_only_if_its_content_changes(server):
     s = server()
     path = s.path("x.json")
     s.call("REGISTER", "web", "10.0.0.1", 80, "TTL", 0)
     assert s.cli("export", "-o", path).stdout == f"wrote {path}: 1 instance of 1 service\n"
     os.chmod(path, 0o640)
-    before = written_when(path)
+    before = file_metadata(path)
     assert s.cli("export", "-o", path).stdout == f"unchanged {path}: 1 instance of 1 service\n"
-    assert written_when(path) == before
+    assert file_metadata(path) == before
     s.call("REGISTER", "web", "10.0.0.2", 80, "TTL", 0)
     assert json.loads(s.cli("export", "-o", path, "--json").stdout) == {
         "event": "written", "file": path, "services": 1, "instances": 2}
@@ -160,7 +160,7 @@ def test_the_file_is_touched_only_by_another_text(server):
     assert not [name for name in os.listdir(s.folder) if name.startswith(".")]
 
 
-def test_the_serial_of_a_zone_is_no_change(server):
+def test_zone_serial_increases_only_on_change(server):
     s = server()
     path = s.path("zone")
     s.call("REGISTER", "web", "10.0.0.1", 80, "TTL", 0)
@@ -175,7 +175,7 @@ def test_the_serial_of_a_zone_is_no_change(server):
     assert serials[0] < serials[1] < serials[2] < serials[0] + 1000
 
 
-def test_a_command_runs_when_the_file_has_changed(server):
+def test_command_runs_when_the_file_has_changed(server):
     s = server()
     path, log = s.path("x"), s.path("log")
     command = ("--", "sh", "-c", f"cat {path} >>{log}")
@@ -211,7 +211,7 @@ def test_too_few_instances_write_nothing(server):
     assert open(path).read() != before
 
 
-@pytest.mark.parametrize("args, why", [
+@pytest.mark.parametrize("args, message", [
     (("--format", "ngin"), "did you mean nginx?"),
     (("--format", "haproxy", "--domain", "x"), "--domain cannot be used with --format haproxy"),
     (("--format", "hosts", "--ns", "x"), "--ns and --zone-ttl cannot be used with --format hosts"),
@@ -227,25 +227,25 @@ def test_too_few_instances_write_nothing(server):
     (("-o", "x", "--"), "missing command after --"),
     (("-o", ""), "--output requires a value"),
 ])
-def test_a_wrong_command_line_says_what_is_right(idle, args, why):
+def test_usage_errors_suggest_a_fix(idle, args, message):
     done = idle.cli("export", *args, check=False)
-    assert done.returncode == USAGE and why in done.stderr and done.stdout == ""
+    assert done.returncode == USAGE and message in done.stderr and done.stdout == ""
 
 
-def test_what_goes_wrong_leaves_the_file(server):
+def test_failed_export_leaves_the_file_unchanged(server):
     s = server()
     s.write("x", "old\n")
-    for args, status, why in ((("-o", s.folder), USAGE, "not a regular file"),
-                              (("-o", "/no-such-folder/x"), REFUSED, "No such file or directory"),
-                              (("-o", s.path("x"), "-s", "127.0.0.1:1"), UNREACHABLE, "cannot reach rollcalld")):
+    for args, status, message in ((("-o", s.folder), USAGE, "not a regular file"),
+                                  (("-o", "/no-such-folder/x"), REFUSED, "No such file or directory"),
+                                  (("-o", s.path("x"), "-s", "127.0.0.1:1"), UNREACHABLE, "cannot reach rollcalld")):
         done = s.cli("export", *args, check=False)
-        assert done.returncode == status and why in done.stderr
+        assert done.returncode == status and message in done.stderr
     with open(s.path("x")) as f:
         assert f.read() == "old\n"
     assert not [name for name in os.listdir(s.folder) if name.startswith(".")]
 
 
-def test_a_password_is_asked_for(server, tmp_path):
+def test_password_is_required(server, tmp_path):
     password = tmp_path / "password"
     password.write_text("sesame\n")
     password.chmod(0o600)
@@ -257,18 +257,18 @@ def test_a_password_is_asked_for(server, tmp_path):
     assert done.returncode == REFUSED and "NOAUTH" in done.stderr
 
 
-def test_a_reply_need_not_fit_into_the_output_of_a_connection(server):
+def test_export_may_exceed_output_max(server):
     s = server(options={"registry.output_max": "64k"})
     with RespClient((s.registry_host, s.registry_port)) as c:
         for i in range(2000):
             c.send("REGISTER", "web", f"10.0.{i >> 8}.{i & 255}", 80, "TTL", 0, "META", "k", "v" * 200)
             c.read()
-    assert len(json.loads(written(s))["services"]) == 2000
+    assert len(json.loads(export(s))["services"]) == 2000
 
 
 # ── import ──
 
-def test_import_registers_all_or_says_why_not(server):
+def test_import_with_dry_run_json_and_ttl(server):
     s = server(options={"registry.lease_max": "1h"})
     s.write("good.json", '{"services": {"web": ["10.0.0.1:80", {"address": "10.0.0.2", "port": 80, "lease": "10m"}]}}')
     assert s.cli("import", "--dry-run", s.path("good.json")).stdout.startswith("the file is valid: 2 instances\n")
@@ -281,7 +281,7 @@ def test_import_registers_all_or_says_why_not(server):
     assert [i["lease"] for i in json.loads(s.cli("ls", "web", "--json").stdout)] == [0, 0]
 
 
-def test_a_refusal_has_its_line_and_the_others_are_registered(server):
+def test_import_reports_rejected_lines_and_continues(server):
     s = server(options={"registry.lease_max": "1h", "registry.max_tags": 1})
     s.write("x.json", '{"services": [\n'
                       '  {"name": "web", "address": "10.0.0.1", "port": 80},\n'
@@ -294,7 +294,7 @@ def test_a_refusal_has_its_line_and_the_others_are_registered(server):
     assert second.startswith(f'rollcall: {s.path("x.json")}:4: web 10-0-0-3-80: LIMIT 2 tags exceed the limit')
 
 
-@pytest.mark.parametrize("text, why", [
+@pytest.mark.parametrize("text, message", [
     ("", ":1: invalid JSON"),
     ("[]", ":1: "),
     ('{"services": [\n{"name": "web", "address": "10.0.0.1", "port": 80},\n{"name": "web", "address": "10.0.0.2"}]}',
@@ -302,13 +302,13 @@ def test_a_refusal_has_its_line_and_the_others_are_registered(server):
     ('{"services": [\n{"name": "web",\n "address": "10.0.0.1", "prot": 80}]}', ':3: services[0].prot: unknown key'),
     ('{"services": {"web": [\n\n"10.0.0.1:70000"]}}', ":3: "),
 ])
-def test_a_bad_file_registers_nothing(idle, text, why):
+def test_invalid_file_registers_nothing(idle, text, message):
     done = idle.cli("import", "-", stdin=text, check=False)
-    assert done.returncode == REFUSED and f"standard input{why}" in done.stderr
+    assert done.returncode == REFUSED and f"standard input{message}" in done.stderr
     assert idle.cli("export").stdout == '{"services": []}\n'
 
 
-def test_import_says_what_it_cannot_read(idle):
+def test_import_reports_invalid_input(idle):
     s = idle
     assert s.cli("import", check=False).returncode == USAGE
     assert s.cli("import", "a", "b", check=False).returncode == USAGE
@@ -324,7 +324,7 @@ def test_import_says_what_it_cannot_read(idle):
 
 
 @pytest.mark.seconds(300)
-def test_a_large_registry_goes_there_and_back(server):
+def test_large_registry_round_trip(server):
     n = 20000
     one, other = server(options={"registry.output_max": "64k", "server.log_level": "warn"}), \
         server(options={"server.log_level": "warn"})

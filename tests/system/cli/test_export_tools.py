@@ -35,7 +35,7 @@ def test_ldns_reads_the_zone(full):
     assert "six.user-service.service.local." in out
 
 
-def test_bind_takes_the_zone(full):
+def test_bind_accepts_the_zone(full):
     for args in ((), ("--all",)):
         out = Tool("named-checkzone").accepts("-k", "warn", "-m", "fail", "-S", "ignore", "service.local",
                                               export(full, "zone", *args))
@@ -44,7 +44,7 @@ def test_bind_takes_the_zone(full):
     Tool("named-checkzone").accepts("-k", "fail", "-m", "fail", "service.local", export(full, "zone", "web", "nobody"))
 
 
-def test_haproxy_takes_its_file(full):
+def test_haproxy_accepts_the_export(full):
     tool = Tool("haproxy")
     full.write("main.cfg",
                "defaults\n    mode http\n    timeout connect 1s\n    timeout client 1s\n    timeout server 1s\n"
@@ -54,7 +54,7 @@ def test_haproxy_takes_its_file(full):
         tool.accepts("-c", "-f", full.path("main.cfg"), "-f", export(full, "haproxy", *args))
 
 
-def test_nginx_takes_its_file(full):
+def test_nginx_accepts_the_export(full):
     tool = Tool("nginx")
     paths = "".join(f"    {kind}_temp_path {full.folder};\n"
                     for kind in ("client_body", "proxy", "fastcgi", "uwsgi", "scgi"))

@@ -27,7 +27,7 @@ def register(s, n, service="web"):
     s.call("REGISTER", service, f"10.0.0.{n}", 80, "TTL", 0)
 
 
-def test_the_file_follows_and_a_signal_ends_it(server):
+def test_file_is_updated_until_sigterm(server):
     s = server()
     path = s.path("targets.json")
     register(s, 1)
@@ -44,7 +44,7 @@ def test_the_file_follows_and_a_signal_ends_it(server):
     assert not [name for name in os.listdir(s.folder) if name.startswith(".")]
 
 
-def test_only_named_services_are_followed(server):
+def test_only_named_services_are_watched(server):
     s = server()
     path = s.path("hosts")
     register(s, 1)
@@ -61,7 +61,7 @@ def test_only_named_services_are_followed(server):
             assert p.end(signal.SIGINT) == 0
 
 
-def test_many_changes_are_one_file(server):
+def test_changes_are_batched(server):
     s = server()
     path, log = s.path("hosts"), s.path("log")
     register(s, 250)
@@ -77,24 +77,24 @@ def test_many_changes_are_one_file(server):
         assert p.terminate() == 0
 
 
-def test_a_reader_never_sees_half_a_file(server):
+def test_file_is_replaced_atomically(server):
     s = server()
     path = s.path("services.json")
     for n in range(1, 200):
         register(s, n)
     with CliProcess(s, "export", "--watch", "--interval", "1ms", "-o", path) as p:
         p.wait_line("wrote")
-        is_over, bad, seen = threading.Event(), [], set()
+        stopping, bad, seen = threading.Event(), [], set()
 
-        def look():
-            while not is_over.is_set():
+        def poll_file():
+            while not stopping.is_set():
                 text = read(path)
                 try:
                     seen.add(len(json.loads(text)["services"]))
                 except (ValueError, TypeError):
                     bad.append(text)
 
-        reader = threading.Thread(target=look)
+        reader = threading.Thread(target=poll_file)
         reader.start()
         try:
             for _ in range(20):
@@ -105,13 +105,13 @@ def test_a_reader_never_sees_half_a_file(server):
                 register(s, 7)
                 wait_until(lambda: 199 in seen)
         finally:
-            is_over.set()
+            stopping.set()
             reader.join()
         assert bad == [] and seen <= {198, 199} and len(p.lines()) > 20
         assert p.terminate() == 0
 
 
-def test_a_restart_of_the_server_keeps_the_file(server):
+def test_restart_of_the_server_keeps_the_file(server):
     s = server(registry="127.0.0.1:0")
     path = s.path("nginx.conf")
     register(s, 1)
@@ -132,7 +132,7 @@ def test_a_restart_of_the_server_keeps_the_file(server):
         assert p.stderr().count("retrying") == 1 and p.stderr().count("--min-instances") == 1
 
 
-def test_a_file_may_become_empty_if_that_is_said(server):
+def test_min_instances_0_allows_an_empty_file(server):
     s = server()
     path = s.path("hosts")
     register(s, 1)
@@ -143,7 +143,7 @@ def test_a_file_may_become_empty_if_that_is_said(server):
         assert p.terminate() == 0
 
 
-def test_it_waits_for_a_server_that_is_not_there_yet(server):
+def test_watch_waits_for_the_server_to_start(server):
     s = server()
     path = s.path("hosts")
     s.stop()
@@ -155,19 +155,19 @@ def test_it_waits_for_a_server_that_is_not_there_yet(server):
         assert p.terminate() == 0
 
 
-def test_a_silent_server_is_noticed(server):
+def test_unresponsive_server_is_detected(server):
     s = server()
     paths = (s.path(f"hosts{n}") for n in itertools.count())
     register(s, 1)
 
-    def is_left_in_peace():
+    def reports_no_error():
         """an idle but responsive server causes no error"""
         with export(s, next(paths), "--format", "hosts", "--timeout", "300ms") as p:
             p.wait_line("wrote")
             time.sleep(1)  # observation period
             return p.stderr() == ""
 
-    sometimes(is_left_in_peace)
+    sometimes(reports_no_error)
     path = next(paths)
     with export(s, path, "--format", "hosts", "--timeout", "300ms") as p:
         p.wait_line("wrote")
@@ -179,7 +179,7 @@ def test_a_silent_server_is_noticed(server):
         assert p.terminate() == 0
 
 
-def test_the_end_of_a_guard_is_noticed(server):
+def test_end_of_protection_mode_updates_the_file(server):
     s = server(config="[service web]\nprotect_threshold = 50\nprotect_time = 1s\n")
     path = s.path("hosts")
     s.call("REGISTER", "web", "10.0.0.1", 80, "TTL", 0, "CHECK", "ttl 1h")
@@ -194,7 +194,7 @@ def test_the_end_of_a_guard_is_noticed(server):
         assert p.terminate() == 0
 
 
-def test_a_service_that_a_reload_adds_is_noticed(server):
+def test_service_added_by_reload_updates_the_file(server):
     s = server(config="[service web]\n")
     path = s.path("nginx.conf")
     with export(s, path, "--format", "nginx", "--timeout", "300ms", "--min-instances", "0") as p:
@@ -206,7 +206,7 @@ def test_a_service_that_a_reload_adds_is_noticed(server):
         assert p.terminate() == 0
 
 
-def test_a_file_that_cannot_be_written_is_tried_again(server):
+def test_failed_write_is_retried(server):
     s = server()
     folder = s.path("sub")
     register(s, 1)
@@ -217,7 +217,7 @@ def test_a_file_that_cannot_be_written_is_tried_again(server):
         assert p.terminate() == 0
 
 
-def test_a_command_that_fails_is_said_and_the_next_change_runs_it_again(server):
+def test_failed_command_is_reported_and_rerun_on_change(server):
     s = server()
     path = s.path("hosts")
     register(s, 1)
@@ -228,7 +228,7 @@ def test_a_command_that_fails_is_said_and_the_next_change_runs_it_again(server):
         assert p.terminate() == 0
 
 
-def test_a_signal_ends_the_command_too(server):
+def test_signal_also_terminates_the_command(server):
     s = server()
     register(s, 1)
     with export(s, s.path("hosts"), "--format", "hosts", "--", "sh",
@@ -237,7 +237,7 @@ def test_a_signal_ends_the_command_too(server):
         assert p.end(signal.SIGTERM) == 0
 
 
-def test_a_refusal_ends_it(server, tmp_path):
+def test_authentication_error_is_fatal(server, tmp_path):
     password = tmp_path / "password"
     password.write_text("sesame\n")
     password.chmod(0o600)
@@ -246,7 +246,7 @@ def test_a_refusal_ends_it(server, tmp_path):
         assert p.end() == 1 and "NOAUTH" in p.stderr()
 
 
-def test_a_signal_leaves_no_half_file(server):
+def test_signal_leaves_no_temporary_file(server):
     s = server()
     register(s, 1)
     s.signal(signal.SIGSTOP)

@@ -16,7 +16,7 @@ def address_of(s):
     return f"{s.registry_host}:{s.registry_port}"
 
 
-def test_keep_renews_and_deregisters_at_the_end(server):
+def test_keep_renews_and_deregisters_on_exit(server):
     s = server()
 
     def renews():
@@ -31,7 +31,7 @@ def test_keep_renews_and_deregisters_at_the_end(server):
     sometimes(renews)
 
 
-def test_keep_registers_again_when_its_lease_is_gone(server):
+def test_keep_reregisters_after_losing_its_lease(server):
     s = server()
     with CliProcess(s, "register", "--keep", "--json", "web", "10.0.0.1", "80", "--ttl", "1s") as cli:
         cli.wait_line("registered")
@@ -41,7 +41,7 @@ def test_keep_registers_again_when_its_lease_is_gone(server):
         assert cli.terminate() == 0
 
 
-def test_keep_outlives_the_server(server):
+def test_keep_survives_a_server_restart(server):
     s = server(registry=f"127.0.0.1:{free_port()}")
     with CliProcess(s, "register", "--keep", "web", "10.0.0.1", "80", "--ttl", "3s") as cli:
         cli.wait_line("registered")
@@ -53,21 +53,21 @@ def test_keep_outlives_the_server(server):
         assert cli.terminate() == 0
 
 
-def test_keep_goes_to_another_server(server):
+def test_keep_fails_over(server):
     """The first server is killed and the second hangs. Each time the client registers with the next one."""
     one, other, third = server(), server(), server()
     with CliProcess(one, "register", "--keep", "web", "10.0.0.1", "80", "--ttl", "3s",
                     registry=",".join(map(address_of, (one, other, third)))) as cli:
         cli.wait_line("registered")
         one.kill()
-        wait_until(lambda: other.ask("web.service.local", "A") == ["10.0.0.1"], what="it is registered elsewhere")
+        wait_until(lambda: other.ask("web.service.local", "A") == ["10.0.0.1"], what="the client fails over")
         other.signal(signal.SIGSTOP)
-        wait_until(lambda: third.ask("web.service.local", "A") == ["10.0.0.1"], what="a silent server is left")
+        wait_until(lambda: third.ask("web.service.local", "A") == ["10.0.0.1"], what="the client fails over again")
         assert cli.terminate() == 0
         assert "retrying" not in cli.stderr()
 
 
-def test_a_question_goes_to_another_server(server):
+def test_single_command_fails_over(server):
     dead, s = server(), server()
     dead.kill()
     s.call("REGISTER", "web", "10.0.0.1", 80)
@@ -76,7 +76,7 @@ def test_a_question_goes_to_another_server(server):
     assert done.returncode == 3 and f"cannot reach rollcalld at {address_of(dead)},127.0.0.1:1: " in done.stderr
 
 
-def test_keep_waits_for_a_server_that_is_not_there_yet(server):
+def test_keep_retries_an_unreachable_server(server):
     s = server()
     with CliProcess(s, "register", "--keep", "web", "10.0.0.1", "80", registry="127.0.0.1:1") as cli:
         cli.wait_error("retrying")
@@ -84,7 +84,7 @@ def test_keep_waits_for_a_server_that_is_not_there_yet(server):
         assert cli.stderr().count("retrying") == 1
 
 
-def test_keep_ends_at_once_though_the_server_hangs(server):
+def test_keep_exits_promptly_while_the_server_hangs(server):
     s = server()
     with socket.create_server(("127.0.0.1", 0)) as silent:
         with CliProcess(s, "register", "--keep", "--timeout", "1m", "web", "10.0.0.1", "80",
@@ -93,14 +93,14 @@ def test_keep_ends_at_once_though_the_server_hangs(server):
             assert cli.end(signal.SIGTERM) == 0
 
 
-def test_keep_gives_up_when_it_is_refused(server):
+def test_keep_exits_on_a_rejected_registration(server):
     s = server()
     with CliProcess(s, "register", "--keep", "web", "10.0.0", "80") as cli:
         assert cli.end() == 1
         assert "BADARG" in cli.stderr()
 
 
-def test_keep_waits_for_the_end_of_a_hold(server):
+def test_keep_retries_during_a_reregistration_block(server):
     s = server()
     with CliProcess(s, "register", "--keep", "--ttl", "1s", "web", "10.0.0.1", "80") as cli:
         cli.wait_line("registered")
@@ -110,15 +110,15 @@ def test_keep_waits_for_the_end_of_a_hold(server):
         assert cli.end(signal.SIGTERM) == 0
 
 
-def test_a_session_ends_with_its_client(server):
+def test_session_ends_with_its_client(server):
     s = server(options={"registry.session_grace": "100ms"})
     with CliProcess(s, "register", "--keep", "--session", "web", "10.0.0.1", "80", "--ttl", "1h") as cli:
         cli.wait_line("registered")
         cli.end(signal.SIGKILL)
-        wait_until(lambda: s.ask("web.service.local", "A") == [], what="the lease is cut")
+        wait_until(lambda: s.ask("web.service.local", "A") == [], what="the session's lease expires")
 
 
-def test_watch_shows_what_is_there_and_what_changes(server):
+def test_watch_prints_snapshot_and_changes(server):
     s = server()
     s.call("REGISTER", "web", "10.0.0.1", 80, "CHECK", "ttl 1h", "TTL", 0)
     with CliProcess(s, "watch") as text, CliProcess(s, "watch", "WEB", "--json") as lines:
@@ -148,7 +148,7 @@ def test_watch_from_a_revision(server):
         assert len(cli.lines()) == 1
 
 
-def test_watch_goes_on_where_it_was_after_a_lost_connection(server):
+def test_watch_resumes_after_reconnecting(server):
     s = server()
     s.call("REGISTER", "web", "10.0.0.1", 80, "TTL", 0)
     relay = Relay((s.registry_host, s.registry_port))
@@ -209,11 +209,11 @@ class Relay:
         self.pairs.clear()
 
 
-@pytest.mark.parametrize("verb", [["ls"], ["watch"]])
-def test_output_that_cannot_be_written_is_an_error(server, verb):
+@pytest.mark.parametrize("command", [["ls"], ["watch"]])
+def test_output_that_cannot_be_written_is_an_error(server, command):
     s = server()
     s.call("REGISTER", "web", "10.0.0.1", 80)
     with open("/dev/full", "w") as full:
-        done = subprocess.run([s.client, "-s", address_of(s), *verb], stdout=full, stderr=subprocess.PIPE, text=True,
+        done = subprocess.run([s.client, "-s", address_of(s), *command], stdout=full, stderr=subprocess.PIPE, text=True,
                               timeout=TIMEOUT_S)
     assert done.returncode == 1 and "cannot write" in done.stderr

@@ -44,14 +44,14 @@ def run(s, *options, program=None, port=None, delay=0, on_term="default", regist
     (["/nonexistent/program"], 127),
     (["/etc/passwd"], 126),
 ])
-def test_the_exit_status_is_the_programs(server, program, status):
+def test_exit_status_is_propagated(server, program, status):
     s = server()
     with run(s, program=program) as cli:
         assert cli.end() == status
     assert s.call("LIST") == []
 
 
-def test_it_is_registered_when_its_port_is_open(server):
+def test_registers_once_the_port_is_open(server):
     s = server(options={"dns.ttl": 1})
     with run(s, "--ttl", "5s", "--tag", "v1", delay=0.5) as cli:
         cli.wait_error("registered web 127-0-0-1-")
@@ -60,7 +60,7 @@ def test_it_is_registered_when_its_port_is_open(server):
         assert cli.terminate() == 128 + signal.SIGTERM
 
 
-def test_its_lease_is_renewed(server):
+def test_lease_is_renewed(server):
     s = server()
 
     def renews():
@@ -72,7 +72,7 @@ def test_its_lease_is_renewed(server):
     sometimes(renews)
 
 
-def test_its_own_end_deregisters_it_at_once(server):
+def test_child_exit_deregisters_immediately(server):
     s = server()
     port = free_port()
     program = ["sh", "-c",
@@ -83,7 +83,7 @@ def test_its_own_end_deregisters_it_at_once(server):
 
 
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGINT])
-def test_it_is_drained_before_it_is_stopped(server, number):
+def test_child_is_drained_before_it_is_stopped(server, number):
     s = server(options={"dns.ttl": 2})
     with run(s, "--ttl", "1h", on_term="exit-5") as cli:
         cli.wait_error("registered")
@@ -103,14 +103,14 @@ def dict_of(s):
     return flat if isinstance(flat, dict) else dict(zip(flat[::2], flat[1::2]))
 
 
-def test_drain_wait_is_a_bound(server):
+def test_drain_wait_limits_the_delay(server):
     s = server(options={"dns.ttl": 60})
     with run(s, "--ttl", "1h", "--drain-wait", "0") as cli:
         cli.wait_error("registered")
         assert cli.terminate() == 128 + signal.SIGTERM
 
 
-def test_a_second_signal_is_impatient(server):
+def test_second_signal_skips_the_drain_wait(server):
     s = server(options={"dns.ttl": 60})
     with run(s, "--ttl", "1h") as cli:
         cli.wait_error("registered")
@@ -120,10 +120,10 @@ def test_a_second_signal_is_impatient(server):
         assert cli.terminate() == 128 + signal.SIGTERM
 
 
-def test_a_signal_sent_twice_at_once_is_one(server):
+def test_duplicate_signal_counts_once(server):
     s = server(options={"dns.ttl": 2})
 
-    def is_patient():
+    def keeps_draining():
         """the duplicate signal does not shorten the drain"""
         with run(s, "--ttl", "1h") as cli:
             cli.wait_error("registered")
@@ -134,10 +134,10 @@ def test_a_signal_sent_twice_at_once_is_one(server):
             assert cli.end() == 128 + signal.SIGTERM
             return time.monotonic() - began > 1
 
-    sometimes(is_patient)
+    sometimes(keeps_draining)
 
 
-def test_other_signals_are_passed_on(server):
+def test_other_signals_are_forwarded(server):
     s = server()
     with run(s) as cli:
         cli.wait_error("registered")
@@ -148,7 +148,7 @@ def test_other_signals_are_passed_on(server):
         assert cli.process.poll() is None
 
 
-def test_a_port_that_never_opens(server):
+def test_wait_port_times_out(server):
     s = server()
     with run(s, "--wait-port", "200ms", program=["sleep", "60"]) as cli:
         assert cli.end() == 1
@@ -162,7 +162,7 @@ def test_wait_port_0_registers_at_once(server):
         assert cli.terminate() == 128 + signal.SIGTERM
 
 
-def test_a_signal_before_the_port_is_open(server):
+def test_signal_before_the_port_is_open(server):
     s = server()
     port = free_port()
     with run(s, program=["sleep", "60"], port=port) as cli:
@@ -170,14 +170,14 @@ def test_a_signal_before_the_port_is_open(server):
         assert cli.terminate() == 128 + signal.SIGTERM
 
 
-def test_a_refused_registration_ends_the_program(server):
+def test_rejected_registration_terminates_the_child(server):
     s = server()
     with run(s, "--weight", "many", "--wait-port", "0", program=["sleep", "60"]) as cli:
         assert cli.end() == 1
         assert "BADARG" in cli.stderr()
 
 
-def test_without_a_server_the_program_runs_all_the_same(server):
+def test_child_runs_without_a_server(server):
     s = server()
     with run(s, registry="127.0.0.1:1", program=["sh", "-c", "sleep 1; exit 9"], port=free_port()) as cli:
         assert cli.end() == 9
@@ -186,7 +186,7 @@ def test_without_a_server_the_program_runs_all_the_same(server):
         assert cli.end() == 9
 
 
-def test_a_server_that_hangs_does_not_hold_a_signal_up(server):
+def test_hung_server_does_not_delay_a_signal(server):
     s = server()
     with socket.create_server(("127.0.0.1", 0)) as silent:
         registry = f"127.0.0.1:{silent.getsockname()[1]}"
@@ -196,7 +196,7 @@ def test_a_server_that_hangs_does_not_hold_a_signal_up(server):
             assert cli.end(signal.SIGTERM) == 128 + signal.SIGTERM
 
 
-def test_the_program_gets_a_clean_signal_mask(server):
+def test_program_gets_a_clean_signal_mask(server):
     s = server()
     with run(s, program=["sh", "-c", "grep ^SigBlk /proc/self/status"]) as cli:
         assert cli.end() == 0
@@ -209,11 +209,11 @@ def test_killing_the_client_ends_the_program_and_the_lease(server):
         cli.wait_error("registered")
         [child] = children(cli.process.pid)
         cli.end(signal.SIGKILL)
-        wait_until(lambda: not os.path.exists(f"/proc/{child}"), what="the program is gone")
-        wait_until(lambda: s.call("LIST", "web") == [], what="the lease is over")
+        wait_until(lambda: not os.path.exists(f"/proc/{child}"), what="the child exits")
+        wait_until(lambda: s.call("LIST", "web") == [], what="the lease expires")
 
 
-def test_the_command_stands_behind_the_dashes(server):
+def test_command_service_and_port_are_required(server):
     s = server()
     done = s.cli("run", "--service", "web", "--port", "80", "true", check=False)
     assert done.returncode == 2 and 'missing -- before the command "true"' in done.stderr

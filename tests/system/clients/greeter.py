@@ -18,13 +18,13 @@ GRPC_PORT, GRPC_METHOD = 50051, "/greeter/Who"
 class Greeter:
     def __init__(self, address):
         self.address = address.encode()
-        self.does = b"answered"
+        self.status = b"answered"
 
     async def http(self, reader, writer):
         is_last = False
         while not is_last:
             is_last = b"connection: close" in (await reader.readuntil(b"\r\n\r\n")).lower()
-            body = b'%s{by="%s"} 1\n' % (self.does, self.address)
+            body = b'%s{by="%s"} 1\n' % (self.status, self.address)
             writer.write(b"HTTP/1.1 200 OK\r\nContent-Type: text/plain\r\nContent-Length: %d\r\n%s\r\n%s" %
                          (len(body), b"Connection: close\r\n" if is_last else b"", body))
 
@@ -50,24 +50,24 @@ class Greeter:
         import grpc
         server = grpc.server(futures.ThreadPoolExecutor(1), options=[("grpc.max_connection_age_ms", 500)])
         _, service, method = GRPC_METHOD.split("/")
-        handler = grpc.unary_unary_rpc_method_handler(lambda _request, _context: b"%s %s" % (self.does, self.address))
+        handler = grpc.unary_unary_rpc_method_handler(lambda _request, _context: b"%s %s" % (self.status, self.address))
         server.add_generic_rpc_handlers((grpc.method_handlers_generic_handler(service, {method: handler}),))
         server.add_insecure_port(f"{self.address.decode()}:{GRPC_PORT}")
         server.start()
         return server
 
     def end(self):
-        self.does = b"ended"
+        self.status = b"ended"
 
     async def run(self):
-        def closing(talk):
+        def closing(serve):
             async def handler(reader, writer):
                 with contextlib.suppress(asyncio.IncompleteReadError, ConnectionError), contextlib.closing(writer):
-                    await talk(reader, writer)
+                    await serve(reader, writer)
             return handler
 
-        for port, talk in ((80, self.http), (22, self.ssh), (5432, self.postgres)):
-            await asyncio.start_server(closing(talk), self.address.decode(), port, backlog=1024)
+        for port, serve in ((80, self.http), (22, self.ssh), (5432, self.postgres)):
+            await asyncio.start_server(closing(serve), self.address.decode(), port, backlog=1024)
         with contextlib.suppress(ImportError):  # without grpc, its client tests are skipped too
             self.grpc = self.start_grpc()  # the server stops if it is garbage collected
         asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, self.end)

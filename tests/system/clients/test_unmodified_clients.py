@@ -12,11 +12,11 @@ import pytest
 
 import hosts
 from greeter import GRPC_METHOD, GRPC_PORT
-from legacy_world import OUTSIDE, OUTSIDE_ADDRESS, SEES_NSCD, SERVICE, World
+from client_environment import EXTERNAL, EXTERNAL_ADDRESS, MOUNT_NSCD, SERVICE, Environment
 from tools import Tool, find
 from waiting import wait_until
 
-pytestmark = [pytest.mark.about_others, pytest.mark.seconds(300)]
+pytestmark = [pytest.mark.third_party, pytest.mark.seconds(300)]
 
 FETCH_SOURCE = os.path.join(os.path.dirname(os.path.abspath(__file__)), "fetch.c")
 
@@ -52,7 +52,7 @@ CLIENTS = {
     "nginx": ["curl", "-sS", "-H", "Host: NAME", "http://127.0.0.1:8080/"],
     "haproxy": ["curl", "-sS", "-H", "Host: NAME", "http://127.0.0.1:8090/"],
     "prometheus": ["curl", "-sS", "http://127.0.0.1:8100/api/v1/query?query=answered%7Bjob=%22LABEL%22%7D"],
-    "nscd": ["sh", "-c", f"{SEES_NSCD} && mount --bind FOLDER/files-alone /etc/nsswitch.conf && getent ahosts NAME"],
+    "nscd": ["sh", "-c", f"{MOUNT_NSCD} && mount --bind FOLDER/files-alone /etc/nsswitch.conf && getent ahosts NAME"],
     "systemd-resolved": ["sh", "-c", "mount --bind FOLDER/stub /etc/resolv.conf && getent ahosts NAME"],
 }
 
@@ -71,73 +71,73 @@ LOADS = {  # (request count, command) to run while backends are replaced
 
 
 @pytest.fixture(scope="module")
-def world(module_server, tmp_path_factory):
+def site(module_server, tmp_path_factory):
     if hosts.skip_reason() is not None or os.geteuid() != 0:
         pytest.skip(hosts.skip_reason() or "needs root")
     Tool("unbound")
-    world = World(tmp_path_factory.mktemp("legacy"), module_server)
-    world.write("Fetch.java", JAVA)
-    world.write("files-alone", "hosts: files\n")  # only nscd can then resolve the name
-    world.write("stub", "nameserver 127.0.0.53\n")
+    site = Environment(tmp_path_factory.mktemp("legacy"), module_server)
+    site.write("Fetch.java", JAVA)
+    site.write("files-alone", "hosts: files\n")  # only nscd can then resolve the name
+    site.write("stub", "nameserver 127.0.0.53\n")
     if find("musl-gcc") is not None:
-        Tool("musl-gcc").accepts("-static", "-o", f"{world.folder}/fetch", FETCH_SOURCE)
-    with contextlib.closing(world):
-        world.start()
-        yield world
+        Tool("musl-gcc").accepts("-static", "-o", f"{site.folder}/fetch", FETCH_SOURCE)
+    with contextlib.closing(site):
+        site.start()
+        yield site
 
 
-def is_there(client):
+def is_installed(client):
     return find(client) is not None or client == "grpc" and importlib.util.find_spec(client) is not None
 
 
-def answered(world, client, name):
+def answered(site, client, name):
     """Runs a client and returns the addresses of the backends that responded."""
-    if not is_there(client):
+    if not is_installed(client):
         pytest.skip(f"{client} is not installed")
     words = [w.replace("NAME", name).replace("LABEL", name.split(".")[0]) for w in CLIENTS[client]]
-    out = world.host.output(*world.filled(words))
+    out = site.host.output(*site.expand(words))
     print(client, name, out)
     return set(re.findall(r"\b10\.77\.0\.\d+\b", out))
 
 
 @pytest.mark.parametrize("client", CLIENTS)
-def test_a_service_is_reached(world, client):
-    found = wait_until(lambda: answered(world, client, SERVICE))
-    assert found <= set(world.backends)
+def test_service_is_reached(site, client):
+    found = wait_until(lambda: answered(site, client, SERVICE))
+    assert found <= set(site.backends)
 
 
 @pytest.mark.parametrize("client", CLIENTS)
-def test_the_rest_of_the_world_is_reached(world, client):
-    assert wait_until(lambda: answered(world, client, OUTSIDE)) == {OUTSIDE_ADDRESS}
+def test_external_name_is_reached(site, client):
+    assert wait_until(lambda: answered(site, client, EXTERNAL)) == {EXTERNAL_ADDRESS}
 
 
 @pytest.fixture(scope="module")
-def heard(world):
+def outputs(site):
     """Replaces all backends one at a time under load, and returns each client's output lines."""
-    old, loads, heard = set(world.backends), [], {}
-    for name in filter(is_there, LOADS):
+    old, loads, outputs = set(site.backends), [], {}
+    for name in filter(is_installed, LOADS):
         count, command = LOADS[name]
-        heard[name] = world.write(f"{name}.heard", "")
-        with open(heard[name], "wb") as log:
-            loads.append(world.host.start(*world.filled(w.replace("COUNT", str(count)) for w in command), stdout=log,
-                                          stderr=log))
-    while old & set(world.backends) or any(load.poll() is None for load in loads):
-        world.replace()
-    return {name: Path(path).read_text(encoding="utf-8").splitlines() for name, path in heard.items()}
+        outputs[name] = site.write(f"{name}.heard", "")
+        with open(outputs[name], "wb") as log:
+            loads.append(site.host.start(*site.expand(w.replace("COUNT", str(count)) for w in command), stdout=log,
+                                         stderr=log))
+    while old & set(site.backends) or any(load.poll() is None for load in loads):
+        site.replace()
+    return {name: Path(path).read_text(encoding="utf-8").splitlines() for name, path in outputs.items()}
 
 
 @pytest.mark.parametrize("name", LOADS)
-def test_no_request_is_lost(heard, name):
-    if name not in heard:
+def test_no_request_is_lost(outputs, name):
+    if name not in outputs:
         pytest.skip(f"{name} is not installed")
-    bad = [line for line in heard[name] if not line.startswith("answered")]
-    assert (len(heard[name]), bad) == (LOADS[name][0], [])
+    bad = [line for line in outputs[name] if not line.startswith("answered")]
+    assert (len(outputs[name]), bad) == (LOADS[name][0], [])
 
 
 @pytest.mark.parametrize("client", CLIENTS)
-def test_it_follows(world, heard, client):
+def test_client_follows_backend_replacement(site, outputs, client):
     def follows():
-        found = answered(world, client, SERVICE)
-        return found and found <= set(world.backends)
+        found = answered(site, client, SERVICE)
+        return found and found <= set(site.backends)
 
     assert wait_until(follows) if client in LATE else follows()

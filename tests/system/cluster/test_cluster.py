@@ -21,7 +21,7 @@ from waiting import TIMEOUT_S, lasts, sometimes, stays, wait_until
 pytestmark = pytest.mark.seconds(120)
 
 
-def test_what_one_node_registers_all_answer(cluster):
+def test_registration_is_served_by_all_nodes(cluster):
     c = cluster(nodes=3)
     c[0].call("REGISTER", "web", "10.0.0.1", 80)
     c[1].call("REGISTER", "web", "10.0.0.2", 80)
@@ -34,29 +34,29 @@ def info(node):
     return node.redis().info("cluster")
 
 
-def test_a_lease_is_renewed_at_any_node(cluster):
+def test_lease_is_renewed_at_any_node(cluster):
     """Other nodes proxy a renewal to the lease owner, without writing to etcd."""
     c = cluster(nodes=3)
-    turns = itertools.cycle(c)
+    rotation = itertools.cycle(c)
 
     def renews():
-        node = next(turns)
+        node = next(rotation)
         time.sleep(0.2)
         return node.cli("renew", "web", "10-0-0-1-80", check=False).returncode == 0 \
             and node.ask("web.service.local", "A") == ["10.0.0.1"]
 
-    def figures():
+    def counters():
         return [(info(n)["cluster_writes"], info(n)["peer_requests_failed"]) for n in c]
 
-    def is_kept():
+    def lease_survives():
         """a renewed 3 s lease lasts for 7 s"""
         c[0].call("REGISTER", "web", "10.0.0.1", 80, "TTL", "1h")
         c.wait_answer("web", ["10.0.0.1"])
         c[0].call("REGISTER", "web", "10.0.0.1", 80, "TTL", "3s")
-        before = figures()
-        return lasts(renews, 7) and figures() == before
+        before = counters()
+        return lasts(renews, 7) and counters() == before
 
-    sometimes(is_kept)
+    sometimes(lease_survives)
     assert info(c[1])["peer_requests"] > 0
     c.wait_answer("web", [])
 
@@ -70,7 +70,7 @@ def test_instances_outlive_their_node(cluster):
     wait_until(lambda: c[1].call("LIST", "web", "CONSISTENT") and len(c[2].call("LIST", "web")) == 30)
     c[0].kill()
 
-    def goes_on():
+    def keeps_serving():
         for i in range(30):
             assert c[1 + i % 2].call("RENEW", "web", f"10-0-0-{i}-80") == 8
         assert len(c[1].ask("web.service.local", "SRV", tcp=True)) == 30
@@ -78,8 +78,8 @@ def test_instances_outlive_their_node(cluster):
         time.sleep(0.5)
         return True
 
-    wait_until(lambda: goes_on() and {f.get("owner", "self") for f in listed(c[1], "web")} == {"self", "n2"})
-    stays(goes_on, 9, "for longer than a lease")
+    wait_until(lambda: keeps_serving() and {f.get("owner", "self") for f in listed(c[1], "web")} == {"self", "n2"})
+    stays(keeps_serving, 9, "the instances outlive their initial lease")
     assert [n["live"] for n in nodes(c[1]) if n["name"] == "n0"] in ([], [0])
 
 
@@ -87,7 +87,7 @@ def nodes(node):
     return json.loads(node.cli("--json", "status", "cluster").stdout)["cluster"]["nodes"]
 
 
-def test_a_node_that_stops_leaves_at_once(cluster):
+def test_stopped_node_hands_over_immediately(cluster):
     c = cluster(nodes=2, options={"etcd.session": "5m"})
     c[0].call("REGISTER", "web", "10.0.0.1", 80, "TTL", "1h")
     c.wait_answer("web", ["10.0.0.1"])
@@ -95,7 +95,7 @@ def test_a_node_that_stops_leaves_at_once(cluster):
     wait_until(lambda: "remaining" in listed(c[1], "web")[0], what="the other node has taken over")
 
 
-def test_a_restarted_node_finds_its_instances(cluster):
+def test_restarted_node_finds_its_instances(cluster):
     c = cluster(nodes=2, options={"etcd.session": "5m"})  # prevents a takeover during the restart
     c[0].call("REGISTER", "web", "10.0.0.1", 80, "TTL", "5m")
     revision = listed(c[0], "web")[0]["revision"]
@@ -106,7 +106,7 @@ def test_a_restarted_node_finds_its_instances(cluster):
     assert listed(c[0], "web")[0]["revision"] // 128 == revision // 128
 
 
-def test_renewals_even_the_shares_out(cluster):
+def test_renewals_rebalance_ownership(cluster):
     """One node starts out owning all instances. After rebalancing, renewals cause no more etcd writes."""
     c = cluster(nodes=2)
     ids = [f"i{n}" for n in range(300)]
@@ -119,13 +119,13 @@ def test_renewals_even_the_shares_out(cluster):
             assert c[1].call("RENEW", "web", id) == 600
         return {n["name"]: n["instances"] for n in nodes(c[1])}
 
-    wait_until(lambda: owned() == {"n0": 220, "n1": 80}, 20, "the shares differ by half and a hundred")
+    wait_until(lambda: owned() == {"n0": 220, "n1": 80}, 20, "ownership is rebalanced")
     writes = [info(n)["cluster_writes"] for n in c]
     owned()
     assert [info(n)["cluster_writes"] for n in c] == writes
 
 
-def test_without_etcd_names_are_answered(cluster):
+def test_dns_is_served_during_an_etcd_outage(cluster):
     """Writes are rejected and lease expiry is suspended until etcd recovers."""
     c = cluster(nodes=2, options={"etcd.stale_after": "3s"})
     c[0].call("REGISTER", "web", "10.0.0.1", 80, "TTL", "7s")
@@ -158,7 +158,7 @@ def renews(node):
         return False
 
 
-def test_a_start_waits_for_etcd(cluster):
+def test_startup_waits_for_etcd(cluster):
     """While waiting, the node returns SERVFAIL and UNAVAILABLE and reports the reason."""
     c = cluster(nodes=1)
     c[0].call("REGISTER", "web", "10.0.0.1", 80, "TTL", 0)
@@ -184,7 +184,7 @@ def test_a_start_waits_for_etcd(cluster):
     assert late.ask("web.service.local", "A") == ["10.0.0.1"]
 
 
-def test_one_name_is_one_process(cluster):
+def test_duplicate_node_name_supersedes_the_old_process(cluster):
     c = cluster(nodes=1)
     twin = c.add("n0")
     assert c[0].process.wait(TIMEOUT_S) == 3
@@ -193,7 +193,7 @@ def test_one_name_is_one_process(cluster):
     assert twin.call("REGISTER", "web", "10.0.0.1", 80)[1] == LEASE_S
 
 
-def test_status_and_ls_know_of_all(cluster):
+def test_status_and_ls_cover_all_nodes(cluster):
     """The client fetches lease and check details from the owner."""
     c = cluster(nodes=2)
     c[0].call("REGISTER", "web", "10.0.0.1", 80, "CHECK", "ttl 1h")
@@ -204,7 +204,7 @@ def test_status_and_ls_know_of_all(cluster):
     assert re.search(r"^10-0-0-1-80 +warning +ttl 1h +slow today$", shown, re.M), shown
     entry = json.loads(c[1].cli("--json", "ls", "web").stdout)[0]
     assert entry["owner"] == "n0" and entry["remaining"] > 0
-    status = wait_until(lambda: members(c[1]), what="etcd is looked at")
+    status = wait_until(lambda: members(c[1]), what="the etcd members are listed")
     assert [m["version"].split(".")[0] for m in status["members"]] == ["3"] and status["warnings"] == []
     assert [(n["name"], n["live"], n["instances"]) for n in status["nodes"]] == [("n0", 1, 1), ("n1", 1, 0)]
     shown = c[1].cli("status", "cluster").stdout
@@ -212,7 +212,7 @@ def test_status_and_ls_know_of_all(cluster):
         shown
 
 
-def test_ls_does_not_wait_for_an_owner_that_stands_still(cluster):
+def test_ls_does_not_wait_for_a_stalled_owner(cluster):
     c = cluster(nodes=2, options={"etcd.session": "30s"})
     c[0].call("REGISTER", "web", "10.0.0.1", 80)
     c.wait_answer("web", ["10.0.0.1"])
@@ -236,7 +236,7 @@ def test_status_warns_of_a_full_etcd(cluster):
     shown = c[0].cli("status").stdout
     assert "warning: etcd compaction is disabled" in shown
     assert re.search(r"^warning: etcd 127\.0\.0\.1:\d+ has used \d+ % of its quota", shown, re.M)
-    wait_until(lambda: "etcd storage" in str(c[0].call("EVENTS")), what="whoever wants to hear of troubles is told")
+    wait_until(lambda: "etcd storage" in str(c[0].call("EVENTS")), what="an alert is raised")
 
 
 def test_changes_have_the_same_revisions_everywhere(cluster):
@@ -262,7 +262,7 @@ def test_changes_have_the_same_revisions_everywhere(cluster):
     assert len(serials) == 1
 
 
-def test_passwords_keep_nodes_not_apart(cluster):
+def test_nodes_with_different_passwords_cooperate(cluster):
     """The password applies only to clients. Nodes authenticate each other through etcd."""
     c = cluster(nodes=0)
     for name, password in (("a", "sesame"), ("b", "open")):
@@ -279,7 +279,7 @@ def test_passwords_keep_nodes_not_apart(cluster):
         c[1].redis().execute_command("RENEW", "web", "10-0-0-1-80")
 
 
-def test_etcd_may_want_a_password(cluster):
+def test_etcd_authentication(cluster):
     c = cluster(nodes=0, args=["--bcrypt-cost=4"])
     c.etcd.ctl("user", "add", "root:secret")
     c.etcd.ctl("user", "add", "rollcall:tell me")
@@ -302,14 +302,14 @@ def test_etcd_may_want_a_password(cluster):
     assert right.ask("web.service.local", "A") == ["10.0.0.1"]
 
 
-def test_a_member_of_three_may_go(cluster):
+def test_failure_of_one_etcd_member_is_tolerated(cluster):
     c = cluster(nodes=2, members=3)
     c[0].call("REGISTER", "web", "10.0.0.1", 80)
     c.wait_answer("web", ["10.0.0.1"])
     for i, member in enumerate(c.etcd.members):
         member.kill()
         service = f"s{i}"
-        wait_until(lambda name=service: registers(c[0], name), what="the others take writes")
+        wait_until(lambda name=service: registers(c[0], name), what="etcd accepts writes again")
         c.wait_answer(service, ["10.0.0.9"])
         member.start()
         c.etcd.wait_healthy()
@@ -324,7 +324,7 @@ def registers(node, service):
         return None
 
 
-def test_service_files_belong_to_one_machine():
+def test_service_files_are_rejected_in_a_cluster():
     s = Server(options={"store.type": "etcd", "registry.services_dir": "{folder}/services"})
     try:
         os.mkdir(s.path("services"))
@@ -339,7 +339,7 @@ def test_service_files_belong_to_one_machine():
         s.clean()
 
 
-def test_a_consistent_list_keeps_its_place(cluster):
+def test_consistent_list_preserves_reply_order(cluster):
     """Pipelined requests wait behind a LIST that is waiting for etcd."""
     c = cluster(nodes=2)
     with RespClient((c[1].registry_host, c[1].registry_port)) as client:
@@ -369,7 +369,7 @@ def make_certificates(folder):
                 "-days", "2", "-out", f"{name}.pem", "-extfile", "names")
 
 
-def test_etcd_may_speak_tls(cluster, tmp_path):
+def test_etcd_over_tls(cluster, tmp_path):
     make_certificates(tmp_path)
     c = cluster(nodes=0, tls=tmp_path)
     files = {"etcd.tls": "yes", "etcd.ca_file": f"{tmp_path}/ca.pem", "etcd.cert_file": f"{tmp_path}/client.pem",
@@ -383,7 +383,7 @@ def test_etcd_may_speak_tls(cluster, tmp_path):
     assert done.returncode == 1 and f"{tmp_path}/names" in done.stderr, done.stderr
 
 
-def test_a_node_reads_its_configuration_again(cluster):
+def test_node_reloads_its_configuration(cluster):
     c = cluster(nodes=0)
     node = c.add("a", config="[dns]\nttl = 7\n")
     node.call("REGISTER", "web", "10.0.0.1", 80)

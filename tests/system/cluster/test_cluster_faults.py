@@ -15,8 +15,8 @@ import tools
 
 SCHEDULES = int(os.environ.get("ROLLCALL_SCHEDULES", "12"))
 SEED = int(os.environ.get("ROLLCALL_SEED", random.SystemRandom().randrange(1 << 32)))
-TROUBLE_S = 10
-AT_ONCE = 2
+FAULTS_S = 10
+CONCURRENCY = 2
 TIMEOUT_S = 150  # per schedule
 
 
@@ -33,19 +33,19 @@ def runs():
         pytest.fail(reason)  # a missing package is an error; missing namespace privileges are not
     if reason is not None:
         pytest.skip(reason)
-    with cluster_faults.run_pool(AT_ONCE) as pool:
-        yield [pool.submit(cluster_faults.run, SEED + n, TROUBLE_S, timeout=TIMEOUT_S) for n in range(SCHEDULES)]
+    with cluster_faults.run_pool(CONCURRENCY) as pool:
+        yield [pool.submit(cluster_faults.run, SEED + n, FAULTS_S, timeout=TIMEOUT_S) for n in range(SCHEDULES)]
 
 
-@pytest.mark.seconds(AT_ONCE * TIMEOUT_S)
+@pytest.mark.seconds(CONCURRENCY * TIMEOUT_S)
 @pytest.mark.parametrize("number", range(SCHEDULES))
-def test_a_schedule(runs, number):
+def test_fault_schedule_violates_no_invariant(runs, number):
     seen = runs[number].result()
     assert not seen["violations"], f"ROLLCALL_SEED={SEED + number}\n" + "\n".join(seen["violations"]) + "\n" \
         + json.dumps(seen)
 
 
-def test_the_judge_notices_a_registry_that_forgets():
+def test_checker_detects_data_loss():
     """A standalone server with the memory store loses its registry when it is killed."""
     if hosts.skip_reason() is not None:
         pytest.skip(hosts.skip_reason())

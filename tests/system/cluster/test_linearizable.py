@@ -9,7 +9,7 @@ from cluster_clients import History
 from cluster_checker import Timing, ends
 from linearizable import DELETE, PRESENT, PUT, READ, Op, verify
 
-pytestmark = pytest.mark.about_others
+pytestmark = pytest.mark.third_party
 
 LOST = math.inf
 
@@ -18,46 +18,46 @@ def history(*rows):
     return [Op(*row) for row in rows]
 
 
-RIGHT = {
-    "nothing": (),
-    "one after the other": ((0, 1, PUT, 1), (2, 3, READ, 1), (4, 5, DELETE, True), (6, 7, READ, None),
-                            (8, 9, DELETE, False)),
-    "a read beside a write sees either": ((0, 1, PUT, 1), (2, 9, PUT, 2), (3, 4, READ, 1), (5, 6, READ, 2)),
-    "the later of two writes side by side": ((0, 5, PUT, 1), (1, 4, PUT, 2), (6, 7, READ, 1)),
-    "a write without answer that happened late": ((0, 1, PUT, 1), (2, LOST, PUT, 2), (3, 4, READ, 1), (5, 6, READ, 2)),
-    "a write without answer that never happened": ((0, 1, PUT, 1), (2, LOST, PUT, 2), (3, 4, READ, 1)),
-    "a deregistration without answer explains the gap": ((0, 1, PUT, 1), (2, LOST, DELETE), (3, 4, READ, 1),
-                                                         (5, 6, READ, None)),
-    "a registration that nobody saw explains who was deregistered": ((0, LOST, PUT, 1), (2, 3, DELETE, True)),
-    "renewed while it was there": ((0, 1, PUT, 1), (2, 3, PRESENT), (4, 5, DELETE, True)),
+VALID = {
+    "empty": (),
+    "sequential": ((0, 1, PUT, 1), (2, 3, READ, 1), (4, 5, DELETE, True), (6, 7, READ, None),
+                   (8, 9, DELETE, False)),
+    "concurrent read sees either value": ((0, 1, PUT, 1), (2, 9, PUT, 2), (3, 4, READ, 1), (5, 6, READ, 2)),
+    "concurrent writes in either order": ((0, 5, PUT, 1), (1, 4, PUT, 2), (6, 7, READ, 1)),
+    "unacknowledged write applied late": ((0, 1, PUT, 1), (2, LOST, PUT, 2), (3, 4, READ, 1), (5, 6, READ, 2)),
+    "unacknowledged write never applied": ((0, 1, PUT, 1), (2, LOST, PUT, 2), (3, 4, READ, 1)),
+    "unacknowledged deregistration explains an empty read": ((0, 1, PUT, 1), (2, LOST, DELETE), (3, 4, READ, 1),
+                                                             (5, 6, READ, None)),
+    "unacknowledged registration explains a deregistration": ((0, LOST, PUT, 1), (2, 3, DELETE, True)),
+    "renewed while registered": ((0, 1, PUT, 1), (2, 3, PRESENT), (4, 5, DELETE, True)),
 }
-WRONG = {
+INVALID = {
     "never written": ((0, 1, PUT, 1), (2, 3, READ, 2)),
     "an acknowledged write is lost": ((0, 1, PUT, 1), (2, 3, READ, None)),
-    "an old read after a new one": ((0, 1, PUT, 1), (2, 9, PUT, 2), (3, 4, READ, 2), (5, 6, READ, 1)),
-    "read before it was asked for": ((0, 1, READ, 1), (2, 3, PUT, 1)),
+    "stale read after a newer read": ((0, 1, PUT, 1), (2, 9, PUT, 2), (3, 4, READ, 2), (5, 6, READ, 1)),
+    "read before the write": ((0, 1, READ, 1), (2, 3, PUT, 1)),
     "deregistered twice": ((0, 1, PUT, 1), (2, 3, DELETE, True), (4, 5, DELETE, True)),
     "a deregistration that did nothing": ((0, 1, PUT, 1), (2, 3, DELETE, True), (4, 5, READ, 1)),
-    "one write without answer does not happen twice": (
+    "unacknowledged write applied twice": (
         (0, 1, PUT, 1), (2, LOST, PUT, 2), (3, 4, READ, 2), (5, 6, DELETE, True), (7, 8, READ, None), (9, 10, READ, 2)),
     "two removals need two deregistrations": (
         (0, 1, PUT, 1), (2, LOST, DELETE), (3, 4, READ, None), (5, 6, PUT, 2), (7, 8, READ, None)),
-    "renewed though it was gone": ((0, 1, PUT, 1), (2, 3, DELETE, True), (4, 5, PRESENT)),
-    "no such instance, though it was there": ((0, 1, PUT, 1), (2, 3, DELETE, False)),
+    "renewed after deregistration": ((0, 1, PUT, 1), (2, 3, DELETE, True), (4, 5, PRESENT)),
+    "registered instance not found": ((0, 1, PUT, 1), (2, 3, DELETE, False)),
 }
 
 
-@pytest.mark.parametrize("name", RIGHT)
-def test_right(name):
-    assert verify(history(*RIGHT[name])) is None
+@pytest.mark.parametrize("name", VALID)
+def test_valid_history_is_accepted(name):
+    assert verify(history(*VALID[name])) is None
 
 
-@pytest.mark.parametrize("name", WRONG)
-def test_wrong(name):
-    assert "no order explains" in verify(history(*WRONG[name]))
+@pytest.mark.parametrize("name", INVALID)
+def test_invalid_history_is_rejected(name):
+    assert "no order explains" in verify(history(*INVALID[name]))
 
 
-def made(rng, n, clients):
+def random_history(rng, n, clients):
     """Generates a linearizable register history by applying each operation at a known time."""
     now, state, free, ops = 0.0, None, [0.0] * clients, []
     for version in range(n):
@@ -79,7 +79,7 @@ def test_long_histories():
     refused = 0
     for seed in range(10):
         rng = random.Random(seed)
-        ops = made(rng, 300, 10)
+        ops = random_history(rng, 300, 10)
         assert verify(ops) is None, f"seed {seed}"
         reads = [op for op in ops if op.kind == READ and op.value is not None]
         late = reads[-1]
@@ -88,12 +88,12 @@ def test_long_histories():
     assert refused == 10
 
 
-def test_a_lease_that_outlives_its_end():
+def test_late_lease_expiry_is_detected():
     """Periods in which no node had a current view do not count."""
-    book = History(1, 0)
-    book.abandoned = [(10.0, 14.5, "keeper")]
-    assert "still there 0." in ends(book, [], Timing(2, 1))[0]
-    book.outages = [[11.0, 13.0]]
-    assert ends(book, [], Timing(2, 1)) == []
-    book.outages = [[20.0, 23.0]]
-    assert len(ends(book, [[1.0, 2.0]], Timing(2, 1))) == 1
+    record = History(1, 0)
+    record.abandoned = [(10.0, 14.5, "keeper")]
+    assert "still there 0." in ends(record, [], Timing(2, 1))[0]
+    record.outages = [[11.0, 13.0]]
+    assert ends(record, [], Timing(2, 1)) == []
+    record.outages = [[20.0, 23.0]]
+    assert len(ends(record, [[1.0, 2.0]], Timing(2, 1))) == 1

@@ -36,7 +36,7 @@ def test_version_and_help():
     (["-o", "ttl=3"], 'expected SECTION.KEY=VALUE'),
     (["--ready-fd", "x"], "invalid --ready-fd \"x\": expected the number"),
 ])
-def test_wrong_usage_is_2(args, text):
+def test_usage_error_exits_with_2(args, text):
     done = rollcalld(*args)
     assert done.returncode == 2 and done.stdout == ""
     assert done.stderr.startswith("rollcalld: ") and text in done.stderr
@@ -44,7 +44,7 @@ def test_wrong_usage_is_2(args, text):
 
 # ── -t ──
 
-def test_t_accepts_a_good_configuration(tmp_path):
+def test_config_check_accepts_a_valid_file(tmp_path):
     zone = tmp_path / "z"
     zone.write_text("$TTL 60\nwww A 192.0.2.1\n")
     conf = tmp_path / "rollcalld.conf"
@@ -54,7 +54,7 @@ def test_t_accepts_a_good_configuration(tmp_path):
     assert done.stdout == f"rollcalld: {conf} is valid\n"
 
 
-def test_t_names_the_line_at_fault(tmp_path):
+def test_config_check_reports_the_line_number(tmp_path):
     conf = tmp_path / "rollcalld.conf"
     conf.write_text("[dns]\nttl = 10s\ntll_min = 1s\n")
     done = rollcalld("-c", conf, "-t")
@@ -62,7 +62,7 @@ def test_t_names_the_line_at_fault(tmp_path):
     assert f"{conf}:3: " in done.stderr and "ttl_min" in done.stderr
 
 
-def test_t_reads_zone_files(tmp_path):
+def test_config_check_reads_zone_files(tmp_path):
     zone = tmp_path / "z"
     zone.write_text("$TTL 60\nwww A 192.0.2.1\nwww CNAME elsewhere\n")
     done = rollcalld("--dev", "-o", f"dns.zone_file={zone}", "-t")
@@ -70,7 +70,7 @@ def test_t_reads_zone_files(tmp_path):
     assert f"{zone}:3: " in done.stderr
 
 
-def test_t_checks_the_password_file(tmp_path):
+def test_config_check_validates_the_password_file(tmp_path):
     password = tmp_path / "password"
     password.write_text("secret\n")
     password.chmod(0o644)
@@ -84,29 +84,29 @@ def test_t_checks_the_password_file(tmp_path):
     assert "secret" not in done.stderr
 
 
-def test_t_looks_up_the_users_of_scripts():
+def test_config_check_looks_up_script_users():
     script = ["-o", "script disk.command=/bin/true", "-o", "script disk.user=no-such-user"]
     done = rollcalld("--dev", *script, "-t")
     assert done.returncode == 1 and "no-such-user" in done.stderr and "disk" in done.stderr
 
 
-def test_t_looks_up_the_user_of_the_server():
+def test_config_check_looks_up_the_server_user():
     done = rollcalld("--dev", "-o", "server.user=no-such-user", "-t")
     assert done.returncode == 1 and 'unknown user "no-such-user"' in done.stderr
 
 
-def test_a_missing_file_is_said():
+def test_missing_config_file_is_reported():
     done = rollcalld("-c", "/nonexistent/rollcalld.conf", "-t")
     assert done.returncode == 1 and "/nonexistent/rollcalld.conf" in done.stderr
 
 
-def test_http_listens_where_it_is_told(server):
+def test_http_listens_on_the_configured_addresses(server):
     s = server(http="127.0.0.1:0,[::1]:0")
     assert len(s.ready["http"]) == 2 and f"http={','.join(s.ready['http'])}" in s.log()
     assert server(http="").ready["http"] == []
 
 
-def test_a_beyond_loopback_protocol_needs_a_password():
+def test_non_loopback_registry_requires_a_password():
     done = rollcalld("--dev", "--registry", "0.0.0.0:0", "-t")
     assert done.returncode == 1 and "password_file" in done.stderr
 
@@ -122,7 +122,7 @@ def test_ready_line_has_the_real_addresses(server):
 
 
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGINT])
-def test_a_signal_ends_it_cleanly(server, number):
+def test_signal_causes_a_clean_shutdown(server, number):
     s = server()
     s.call("REGISTER", "web", "10.0.0.1", 80)
     with s.dns.tcp() as tcp:
@@ -132,7 +132,7 @@ def test_a_signal_ends_it_cleanly(server, number):
     assert "event=stopping" in s.log() and "event=stopped" in s.log()
 
 
-def test_the_service_manager_is_told(server, tmp_path):
+def test_service_manager_is_notified(server, tmp_path):
     path = str(tmp_path / "notify")
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as manager:
         manager.bind(path)
@@ -147,7 +147,7 @@ def test_the_service_manager_is_told(server, tmp_path):
         assert manager.recv(256) == b"STOPPING=1"
 
 
-def test_registrations_and_states_are_log_lines(server):
+def test_registrations_and_state_changes_are_logged(server):
     s = server()
     s.call("REGISTER", "web", "10.0.0.1", 80, "ID", "one", "TTL", "1h", "CHECK", "ttl 2h")
     s.wait_log("event=registered service=web id=one address=10.0.0.1 port=80 state=starting")
@@ -168,10 +168,10 @@ def test_registrations_and_states_are_log_lines(server):
     s.wait_log("event=deregistered service=web id=one")
 
 
-def test_being_stopped_expires_nobody(server):
+def test_suspension_expires_no_lease(server):
     s = server()
 
-    def is_kept():
+    def lease_survives():
         """the lease survives SIGSTOP, because the lease clock advances at most 1 s per loop iteration"""
         s.call("REGISTER", "web", "10.0.0.1", 80, "TTL", "3s")
         s.signal(signal.SIGSTOP)
@@ -179,11 +179,11 @@ def test_being_stopped_expires_nobody(server):
         s.signal(signal.SIGCONT)
         return s.ask("web.service.local") == ["10.0.0.1"]
 
-    sometimes(is_kept)
-    wait_until(lambda: s.ask("web.service.local") == [], what="without renewals the lease still ends")
+    sometimes(lease_survives)
+    wait_until(lambda: s.ask("web.service.local") == [], what="the lease expires without renewals")
 
 
-def test_a_lease_ends_on_time_while_nothing_else_happens(server):
+def test_lease_expires_on_time_on_an_idle_server(server):
     s = server()
 
     def ends_on_time():
@@ -199,7 +199,7 @@ def test_a_lease_ends_on_time_while_nothing_else_happens(server):
     sometimes(ends_on_time)
 
 
-def test_idle_costs_next_to_nothing(server):
+def test_idle_server_uses_almost_no_cpu(server):
     s = server()
     s.call("REGISTER", "web", "10.0.0.1", 80, "TTL", "1h")
 

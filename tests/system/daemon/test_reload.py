@@ -56,7 +56,7 @@ def ttl(s, name):
     return s.query(name).answer[0].ttl
 
 
-def test_zone_files_are_read_again(site):
+def test_zone_files_are_reloaded(site):
     s = site.s
     assert s.ask("www.service.local") == ["192.0.2.1"]
     site.write_zone("$TTL 60\nwww A 192.0.2.2\nnew A 192.0.2.3\n")
@@ -67,7 +67,7 @@ def test_zone_files_are_read_again(site):
     assert s.dns.rcode("www.service.local") == "NXDOMAIN"
 
 
-def test_a_new_static_name_hides_a_service_and_gives_it_back(site):
+def test_static_name_hides_a_service_until_removed(site):
     s = site.s
     s.call("REGISTER", "web", "10.0.0.1", 80)
     assert s.ask("web.service.local") == ["10.0.0.1"]
@@ -111,7 +111,7 @@ def test_domains(server):
     assert s.dns.rcode("web.service.local") == "REFUSED" and s.ask("web.internal.example") == ["10.0.0.1"]
 
 
-def test_who_may_ask(site):
+def test_allow_list_is_reloaded(site):
     s = site.s
     assert s.dns.rcode("www.service.local") == "NOERROR"
     site.set("dns", allow="192.0.2.0/24")
@@ -131,7 +131,7 @@ def test_lease_bounds(site):
         s.call("REGISTER", "web", "10.0.0.1", 80, "TTL", "61s")
 
 
-def test_the_password_takes_effect_and_changes(site):
+def test_password_takes_effect_and_changes(site):
     s = site.s
     password = s.write("password", "first\n")
     os.chmod(password, 0o600)
@@ -147,18 +147,18 @@ def test_the_password_takes_effect_and_changes(site):
     assert s.redis(password="second").execute_command("LIST") == []
 
 
-def test_the_log_level(site):
+def test_log_level_is_reloaded(site):
     s = site.s
     site.set("server", log_level="error")
     site.s.write("rollcalld.conf", site.text())
     s.signal(signal.SIGHUP)
-    wait_until(lambda: int(s.redis().execute_command("INFO", "server")["reloads"]) == 1, what="reloaded")
+    wait_until(lambda: int(s.redis().execute_command("INFO", "server")["reloads"]) == 1, what="the reload completes")
     s.call("REGISTER", "quiet", "10.0.0.1", 80)
     assert "service=quiet" not in s.log()
 
 
-@pytest.mark.parametrize("break_it", ["unknown key", "bad zone", "no zone", "open password", "bad script user"])
-def test_a_broken_file_changes_nothing(site, break_it):
+@pytest.mark.parametrize("break_it", ["unknown key", "bad zone", "no zone", "unsafe password", "bad script user"])
+def test_invalid_configuration_changes_nothing(site, break_it):
     s = site.s
     s.call("REGISTER", "web", "10.0.0.1", 80, "TTL", "1h")
     site.set("dns", ttl="40s")
@@ -168,7 +168,7 @@ def test_a_broken_file_changes_nothing(site, break_it):
         site.write_zone("www A not-an-address\n")
     elif break_it == "no zone":
         site.set("dns", zone_file=site.zone_path + "-missing")
-    elif break_it == "open password":
+    elif break_it == "unsafe password":
         os.chmod(s.write("password", "x\n"), 0o666)
         site.set("registry", password_file=s.path("password"))
     else:
@@ -185,7 +185,7 @@ def test_a_broken_file_changes_nothing(site, break_it):
     assert ttl(s, "web.service.local") == 40
 
 
-def test_what_needs_a_restart_is_named(site):
+def test_options_that_need_a_restart_are_logged(site):
     site.set("server", workers=3)
     site.set("dns", ttl="40s")
     site.reload()
@@ -208,5 +208,5 @@ def test_registrations_watches_and_connections_survive(site):
         assert tcp.query("web.service.local").rcode() == dns.rcode.NOERROR
     s.call("REGISTER", "web", "10.0.0.2", 80)
     wait_until(lambda: (listener.get_message(timeout=1) or {}).get("type") == "message",
-               what="the subscription goes on")
+               what="the subscription still receives changes")
     assert sorted(s.ask("web.service.local")) == ["10.0.0.1", "10.0.0.2"]

@@ -25,8 +25,8 @@ def test_deregister_is_seen_by_kdig_and_drill(server):
     assert "rcode: NXDOMAIN" in s.dns.drill("web.service.local", "A")
 
 
-def test_lease_lapses(server):
+def test_lease_expires(server):
     s = server()
     s.call("REGISTER", "web", "10.0.0.1", 80, "TTL", "3s")
     assert s.ask("web.service.local") == ["10.0.0.1"]
-    wait_until(lambda: s.dns.rcode("web.service.local") == "NXDOMAIN", what="the lease of three seconds is over")
+    wait_until(lambda: s.dns.rcode("web.service.local") == "NXDOMAIN", what="the 3 s lease expires")

@@ -22,7 +22,7 @@ RETIRED_KB = 65536  # PUBLISH_RETIRED_MAX; twice this may be pending, plus one l
 OTHER_KB = 65536    # allowance for allocator overhead
 
 
-class Askers:
+class QuerySockets:
     """Sockets that reach every worker."""
 
     def __init__(self, s):
@@ -71,7 +71,7 @@ def dns_info(client):
     return {key: int(value) for key, value in re.findall(r"(\w+):(\d+)\r?\n", client.call("INFO", "dns"))}
 
 
-def changing(i):
+def update(i):
     """Returns the i-th update. It changes a port, which rebuilds all responses of the service."""
     k = i % INSTANCES
     return "REGISTER", "web", f"10.0.{k // 100}.{k % 100 + 1}", 1024 + i % 50000, "ID", f"n{k}"
@@ -83,25 +83,25 @@ class Writer(threading.Thread):
     def __init__(self, s):
         super().__init__()
         self.client = connect(s)
-        self.is_over = False
+        self.stopping = False
         self.replies = 0
         self.errors = []
 
     def run(self):
-        while not self.is_over and not self.errors:
-            reply = self.client.call(*changing(self.replies))
+        while not self.stopping and not self.errors:
+            reply = self.client.call(*update(self.replies))
             if not isinstance(reply, list):
                 self.errors.append(reply)
             self.replies += 1
         self.client.close()
 
     def end(self):
-        self.is_over = True
+        self.stopping = True
         self.join()
         assert self.errors == []
 
 
-def standing(number):
+def settled_value(number):
     """Returns the value of `number()` once it has been constant for half a second."""
     last = number()
     while True:
@@ -110,62 +110,62 @@ def standing(number):
             return last
 
 
-def stop_between_polls(thread, client, askers):
+def stop_between_polls(thread, client, dns_sockets):
     """Steps the worker through system calls until it is between two polls, where it blocks the RCU grace period."""
     for i in range(200):
-        askers.send("web")
+        dns_sockets.send("web")
         thread.to_next_call(1)
-        client.call(*changing(INSTANCES + i))
+        client.call(*update(INSTANCES + i))
         if dns_info(client)["retired_bytes"] > 0:
             return
     pytest.fail("the worker was never found between two polls")
 
 
 @pytest.mark.seconds(400)
-def test_a_worker_that_stands_still(server):
+def test_stalled_worker_blocks_writes_and_bounds_memory(server):
     s = server(options={"server.workers": 2, "server.log_level": "warn"}, config="[service web]\nanswer = all\n",
                env=MEASURED)
     skip_reason = StoppedThread.skip_reason(s.pid)
     if skip_reason:
         pytest.skip(skip_reason)
-    with connect(s) as client, connect(s) as late, connect(s) as flood, Askers(s) as askers:
+    with connect(s) as client, connect(s) as late, connect(s) as flood, QuerySockets(s) as dns_sockets:
         for i in range(INSTANCES):
-            assert isinstance(client.call(*changing(i)), list)
-        assert None not in askers.ask("web", 1, TIMEOUT_S)
+            assert isinstance(client.call(*update(i)), list)
+        assert None not in dns_sockets.ask("web", 1, TIMEOUT_S)
         writer = Writer(s)
         with StoppedThread(threads(s.pid, "worker")[0]) as thread:
-            stop_between_polls(thread, client, askers)
+            stop_between_polls(thread, client, dns_sockets)
             before = resident_kb(s.pid)
             writer.start()
-            wait_until(lambda: dns_info(client)["publish_stalled_ms"] > 0, 240, "cannot publish DNS changes")
+            wait_until(lambda: dns_info(client)["publish_stalled_ms"] > 0, 240, "publishing stalls")
             s.wait_log("event=publish_stalled")
-            replies = standing(lambda: writer.replies)
+            replies = settled_value(lambda: writer.replies)
             late.send("REGISTER", "late", "10.9.9.9", 80)
             flood.socket.setblocking(False)
             with pytest.raises(BlockingIOError):  # the server applies backpressure
                 for i in range(1000000):
-                    flood.send_raw(encode(*changing(i)))
-            room = scaled_kb(s.pid, 2 * RETIRED_KB + OTHER_KB)
-            stays(lambda: dns_info(client)["retired_bytes"] < 2048 * RETIRED_KB and resident_kb(s.pid) - before < room,
+                    flood.send_raw(encode(*update(i)))
+            limit = scaled_kb(s.pid, 2 * RETIRED_KB + OTHER_KB)
+            stays(lambda: dns_info(client)["retired_bytes"] < 2048 * RETIRED_KB and resident_kb(s.pid) - before < limit,
                   3, "memory is bounded")
             assert writer.replies == replies  # nothing is acknowledged
-            answers = askers.ask("late", 2, 1)
+            answers = dns_sockets.ask("late", 2, 1)
             assert 0 in answers and None in answers and 1 not in answers  # the other worker serves old data
             s.signal(signal.SIGHUP)
             assert "thread is stalled" in s.wait_log("event=reload_failed")[0]
         assert isinstance(late.read(), list)
-        assert askers.ask("late", 3, TIMEOUT_S) == [1] * SOCKETS
-        wait_until(lambda: writer.replies > replies + 100, what="changes go on")
+        assert dns_sockets.ask("late", 3, TIMEOUT_S) == [1] * SOCKETS
+        wait_until(lambda: writer.replies > replies + 100, what="updates resume")
         writer.end()
         info = dns_info(client)
         assert info["publish_stalled_ms"] == 0 and info["retired_bytes"] < 1024 * RETIRED_KB
 
 
-def test_workers_that_sleep_hold_nothing(server):
+def test_idle_workers_do_not_delay_reclamation(server):
     s = server(options={"server.workers": 2, "server.log_level": "warn"})
     with connect(s) as client:
         for i in range(5000):
-            client.send(*changing(i))
+            client.send(*update(i))
         for i in range(5000):
             assert isinstance(client.read(), list)
         assert dns_info(client)["retired_bytes"] == 0
@@ -174,39 +174,39 @@ def test_workers_that_sleep_hold_nothing(server):
 LEASES = 100
 
 
-def test_a_server_that_is_stopped_under_load(server):
+def test_server_recovers_from_suspension_under_load(server):
     """Suspends the server for longer than the leases, under continuous updates, renewals and queries."""
     s = server(options={"server.workers": 2}, env=MEASURED)
-    is_over = threading.Event()
+    stopping = threading.Event()
 
     def renew():
         with connect(s) as client:
-            while not is_over.wait(0.2):
+            while not stopping.wait(0.2):
                 for i in range(LEASES):
                     client.send("RENEW", "leased", f"n{i}")
                 for i in range(LEASES):
                     client.read()
 
     def ask():
-        with Askers(s) as askers:
-            while not is_over.wait(0.001):
-                askers.send("web")
-    with connect(s) as client, Askers(s) as askers:
+        with QuerySockets(s) as dns_sockets:
+            while not stopping.wait(0.001):
+                dns_sockets.send("web")
+    with connect(s) as client, QuerySockets(s) as dns_sockets:
         for i in range(LEASES):
             assert isinstance(client.call("REGISTER", "leased", f"10.1.0.{i + 1}", 80, "ID", f"n{i}", "TTL", "8s"),
                               list)
         writer, others = Writer(s), [threading.Thread(target=renew), threading.Thread(target=ask)]
         for thread in (writer, *others):
             thread.start()
-        wait_until(lambda: writer.replies > INSTANCES, what="changes are made")
+        wait_until(lambda: writer.replies > INSTANCES, what="updates are acknowledged")
         before, replies = resident_kb(s.pid), writer.replies
         s.signal(signal.SIGSTOP)
         time.sleep(9.2)  # stay suspended for longer than the leases
         s.signal(signal.SIGCONT)
-        wait_until(lambda: writer.replies > replies + INSTANCES, what="changes go on")
-        assert None not in askers.ask("web", 1, TIMEOUT_S)
+        wait_until(lambda: writer.replies > replies + INSTANCES, what="updates resume")
+        assert None not in dns_sockets.ask("web", 1, TIMEOUT_S)
         assert resident_kb(s.pid) - before < scaled_kb(s.pid, OTHER_KB)
-        is_over.set()
+        stopping.set()
         for thread in others:
             thread.join()
         writer.end()

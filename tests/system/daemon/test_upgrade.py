@@ -21,34 +21,34 @@ from waiting import TIMEOUT_S, wait_until
 
 def replaced_under_load(s):
     s.call("REGISTER", "web", "10.0.0.1", 80, "TTL", 0)
-    wait_until(lambda: s.ask(NAME, "A"), what="there is somebody to ask for")
+    wait_until(lambda: s.ask(NAME, "A"), what="the service resolves")
     with SteadyLoad(s, NAME) as load:
         pids = [s.pid]
         for _ in range(3):
             s.replace()
             pids.append(s.pid)
             load.more(1000)
-    print(f"{load.questions} questions and {load.calls} calls in {load.seconds:.1f} s, "
+    print(f"{load.questions} queries and {load.calls} calls in {load.seconds:.1f} s, "
           f"{sum(map(len, load.acknowledged.values()))} registrations, {load.connections} connections")
     assert len(set(pids)) == 4
     assert (load.lost, load.wrong, load.lost_calls, load.errors) == (0, 0, [], [])
-    assert load.connections > 4, "nobody had to connect again: was anything replaced?"
+    assert load.connections > 4, "the upgrades caused no reconnections"
     for service, acknowledged in load.acknowledged.items():
         assert set(acknowledged) <= ids(s, service)
 
 
 @pytest.mark.parametrize("store", STORES)
-def test_three_times_under_load(server, store):
+def test_repeated_upgrades_under_load(server, store):
     replaced_under_load(server(options=STORES[store], **addresses()))
 
 
-def test_a_node_under_load(cluster):
+def test_cluster_node_upgrades_under_load(cluster):
     c = cluster(nodes=1)
     replaced_under_load(c.add("n9", **addresses()))
 
 
 @pytest.mark.parametrize("store", STORES)
-def test_all_is_as_it_was(server, store):
+def test_state_is_preserved(server, store):
     s = server(options=STORES[store], **addresses())
     s.call("REGISTER", "web", "10.0.0.2", 81, "ID", "b", "TAG", "v2", "META", "zone", "z1", "TTL", 0)
     s.call("REGISTER", "web", "10.0.0.1", 80, "ID", "a", "TTL", "1h", "CHECK", "ttl 1h")
@@ -75,7 +75,7 @@ def test_all_is_as_it_was(server, store):
 
 
 @pytest.mark.parametrize("store", STORES)
-def test_leases_go_on(server, store):
+def test_remaining_lease_time_is_preserved(server, store):
     """A session loses its connection, so its leases are shortened to the grace period."""
     s = server(options={"registry.session_grace": "1m", **STORES[store]}, **addresses())
 
@@ -86,7 +86,7 @@ def test_leases_go_on(server, store):
         client.call("REGISTER", "web", "10.0.0.1", 80, "ID", "mine", "TTL", "1h", "SESSION")
         client.call("REGISTER", "web", "10.0.0.1", 81, "ID", "late", "TTL", "1m")
         client.call("REGISTER", "web", "10.0.0.1", 82, "ID", "a", "TTL", "1h")
-        wait_until(lambda: left("a") <= 3598, what="some of it is over")
+        wait_until(lambda: left("a") <= 3598, what="part of the lease has elapsed")
         s.replace()
     assert 3000 < left("a") <= 3598 and left("mine") <= 60 and 0 < left("late") <= 60
     s.call("RENEW", "web", "a")
@@ -94,19 +94,19 @@ def test_leases_go_on(server, store):
 
 
 @pytest.mark.parametrize("store", STORES)
-def test_what_files_define_is_answered_at_once(server, tmp_path, store):
+def test_static_instances_are_served_immediately(server, tmp_path, store):
     """The health state is inherited: the check never passes in the new process."""
     with HttpTarget() as target:
         (tmp_path / "web.json").write_text(json.dumps({"services": {"web": [
             {"address": "127.0.0.1", "port": target.port, "check": f"http://:{target.port}/ interval=1h"}]}}))
         s = server(options={"registry.services_dir": str(tmp_path), **STORES[store]}, **addresses())
-        wait_until(lambda: s.ask(NAME, "A") == ["127.0.0.1"], what="it passes")
+        wait_until(lambda: s.ask(NAME, "A") == ["127.0.0.1"], what="the check passes")
         target.status = 500
         s.replace()
         assert s.ask(NAME, "A") == ["127.0.0.1"]
 
 
-def knows_names_of_hosts(s, upstream):
+def check_resolver_cache(s, upstream):
     """Checks that the new process serves a host name's addresses while the upstream is unresponsive."""
     s.call("REGISTER", "db", "db.example", 5432, "TTL", "1h")
     wait_until(lambda: s.ask("db.service.local") == [ADDRESS], what="the name is resolved")
@@ -116,21 +116,21 @@ def knows_names_of_hosts(s, upstream):
 
 
 @pytest.mark.parametrize("store", STORES)
-def test_names_of_hosts_are_known_at_once(server, store):
+def test_resolver_cache_is_preserved(server, store):
     with Upstream() as u:
-        knows_names_of_hosts(server(options={"forward.upstreams": u.address, **STORES[store]}, **addresses()), u)
+        check_resolver_cache(server(options={"forward.upstreams": u.address, **STORES[store]}, **addresses()), u)
 
 
-def test_a_node_knows_names_of_hosts_at_once(cluster):
+def test_cluster_node_preserves_the_resolver_cache(cluster):
     with Upstream() as u:
-        knows_names_of_hosts(cluster(nodes=1, options={"forward.upstreams": u.address}).add("n9", **addresses()), u)
+        check_resolver_cache(cluster(nodes=1, options={"forward.upstreams": u.address}).add("n9", **addresses()), u)
 
 
 def state_of(listing, id):
     return next(p["state"] for p in map(pairs, listing) if p["id"] == id)
 
 
-def test_who_waits_is_answered(server):
+def test_waiting_clients_are_released(server):
     """A blocking query returns the current state. Event streams and idle connections are closed."""
     s = server(**addresses())
     s.call("REGISTER", "web", "10.0.0.1", 80, "TTL", 0)
@@ -148,7 +148,7 @@ def test_who_waits_is_answered(server):
     events = EventStream(s)
     assert events.until_live() == ["reset", ("present", "web", "10-0-0-1-80", "none", "passing")]
     with socket.create_connection((s.registry_host, s.registry_port), TIMEOUT_S) as idle:
-        wait_until(lambda: s.redis().info("http")["http_waiting"] > 0, what="somebody waits")
+        wait_until(lambda: s.redis().info("http")["http_waiting"] > 0, what="the blocking query is waiting")
         s.replace()
         assert (events.reply.read(), idle.recv(1)) == (b"", b"")
     events.close()
@@ -156,7 +156,7 @@ def test_who_waits_is_answered(server):
     assert replies == [(200, 1)]
 
 
-def test_a_leader_leaves_its_place(cluster):
+def test_old_process_resigns_leadership(cluster):
     """Otherwise the cluster would have no leader until the old etcd session expired."""
     c = cluster(nodes=0, options={"etcd.session": "1h"})
     s = c.add("n0", **addresses())
@@ -165,12 +165,12 @@ def test_a_leader_leaves_its_place(cluster):
         found = json.loads(c.etcd.ctl("get", f"/rollcall/{key}", "--write-out=json")).get("kvs")
         return found and found[0]["lease"]
 
-    wait_until(lambda: lease("leader"), what="it leads")
+    wait_until(lambda: lease("leader"), what="the node becomes leader")
     s.replace()
-    wait_until(lambda: lease("leader") == lease("nodes/n0"), what="its successor leads")
+    wait_until(lambda: lease("leader") == lease("nodes/n0"), what="the new process becomes leader")
 
 
-def test_with_other_options(server):
+def test_upgrade_with_changed_options(server):
     """Changes the number of workers, and adds and removes listen addresses."""
     s = server(options={"server.workers": 3}, **addresses())
     s.call("REGISTER", "web", "10.0.0.1", 80, "TTL", 0)
@@ -183,7 +183,7 @@ def test_with_other_options(server):
     assert s.http is not None
 
 
-def test_the_service_manager_knows(server, tmp_path):
+def test_service_manager_gets_the_new_pid(server, tmp_path):
     """An upgrade reports MAINPID and never STOPPING, even if the new process has no NOTIFY_SOCKET variable."""
     path = str(tmp_path / "notify")
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as manager:

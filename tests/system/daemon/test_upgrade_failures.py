@@ -16,34 +16,34 @@ import redis
 from listing import ids
 from ports import free_port
 from rollcall_server import ServerError
-from upgrade import NAME, STORES, Successor, addresses, with_registry
+from upgrade import NAME, STORES, FakeNewProcess, addresses, after_handover
 from waiting import TIMEOUT_S, lasts, sometimes, wait_until
 
 
-def at_once(x):
+def before_handshake(x):
     """Does nothing, so that the new process disconnects before the handshake."""
 
 
-def with_sockets(x):
-    x.hear_until("store ")
+def after_sockets(x):
+    x.receive_until("store ")
 
 
-def while_waiting(x):
-    x.hear_until("store ")
-    x.say("give")
+def during_handover(x):
+    x.receive_until("store ")
+    x.send("give")
 
 
-def talks_nonsense(x):
-    x.say("serving")
-    x.say("x" * 5000)
-    with_registry(x)
-    x.say("give")
+def invalid_messages(x):
+    x.send("serving")
+    x.send("x" * 5000)
+    after_handover(x)
+    x.send("give")
 
 
-STEPS = (at_once, with_sockets, while_waiting, with_registry, talks_nonsense)
+STEPS = (before_handshake, after_sockets, during_handover, after_handover, invalid_messages)
 
 
-def goes_on(s, before, number):
+def assert_serving(s, before, number):
     """Checks that the server has all its instances, accepts writes and answers queries."""
     assert s.call("REGISTER", "web", "10.0.0.2", 1000 + number, "ID", f"n{number}", "TTL", 0)[1] is not None
     assert ids(s, "web") == before | {f"n{number}"}
@@ -51,30 +51,30 @@ def goes_on(s, before, number):
 
 
 @pytest.mark.parametrize("store", STORES)
-def test_it_ends_at_any_step(server, store):
+def test_new_process_may_fail_at_any_step(server, store):
     s = server(options=STORES[store], **addresses())
     s.call("REGISTER", "web", "10.0.0.1", 80, "ID", "a", "TTL", "1h")
     for number, step in enumerate(STEPS):
         before = ids(s, "web")
-        x = Successor(s)
+        x = FakeNewProcess(s)
         step(x)
         x.end()
         s.wait_log("event=upgrade_failed", number + 1)
-        goes_on(s, before, number)
+        assert_serving(s, before, number)
     before = ids(s, "web")
     s.replace()
-    goes_on(s, before, len(STEPS))
+    assert_serving(s, before, len(STEPS))
     s.restart()  # with SQLite, everything was also persisted
     assert len(ids(s, "web")) == (len(before) + 1 if store == "sqlite" else 0)
 
 
-def test_what_it_did_to_the_file_is_undone(server):
+def test_database_changes_by_the_new_process_are_undone(server):
     s = server(options=STORES["sqlite"], **addresses())
     for id in ("a", "b", "held"):
         s.call("REGISTER", "web", "10.0.0.1", 80, "ID", id, "TTL", "1h")
     s.call("DEREGISTER", "web", "held", "HOLD", "1h")
-    x = Successor(s)
-    with_registry(x)
+    x = FakeNewProcess(s)
+    after_handover(x)
     with contextlib.closing(sqlite3.connect(s.path("registry.db"))) as db, db:
         assert db.execute("DELETE FROM instance").rowcount == 2
         assert db.execute("DELETE FROM hold").rowcount == 1
@@ -86,14 +86,14 @@ def test_what_it_did_to_the_file_is_undone(server):
         s.call("REGISTER", "web", "10.0.0.1", 80, "ID", "held")
 
 
-def test_names_are_answered_and_no_lease_ends_meanwhile(server):
+def test_handover_serves_dns_and_suspends_expiry(server):
     s = server(**addresses())
 
     def has_lasted():
         """a 2 s lease survives a 3 s handover"""
         s.call("REGISTER", "web", "10.0.0.1", 80, "ID", "a", "TTL", "2s")
-        x = Successor(s)
-        with_registry(x)
+        x = FakeNewProcess(s)
+        after_handover(x)
         is_answered = lasts(lambda: s.ask(NAME, "A") == ["10.0.0.1"], 3)
         x.end()
         return is_answered and s.cli("renew", "web", "a", check=False).returncode == 0 \
@@ -102,20 +102,20 @@ def test_names_are_answered_and_no_lease_ends_meanwhile(server):
     sometimes(has_lasted)
 
 
-def test_a_node_takes_its_name_back(cluster):
+def test_node_reclaims_its_name(cluster):
     """The new process has already claimed the node name in etcd when it fails."""
     c = cluster(nodes=1)
     s = c.add("n9", **addresses())
     s.call("REGISTER", "web", "10.0.0.1", 80, "ID", "a", "TTL", "1h")
-    x = Successor(s)
-    with_registry(x)
+    x = FakeNewProcess(s)
+    after_handover(x)
     twin = c.add("n9")
     assert ids(twin, "web") == {"a"}
     twin.kill()
     x.end()
     s.wait_log("event=upgrade_failed")
-    wait_until(lambda: "UNAVAILABLE" not in s.cli("renew", "web", "a", check=False).stderr, what="it is a node again")
-    goes_on(s, {"a"}, 0)
+    wait_until(lambda: "UNAVAILABLE" not in s.cli("renew", "web", "a", check=False).stderr, what="the node rejoins")
+    assert_serving(s, {"a"}, 0)
     c.wait_answer("web", ["10.0.0.1", "10.0.0.2"], nodes=[c[0], s])
 
 
@@ -126,22 +126,22 @@ def test_a_node_takes_its_name_back(cluster):
     (["-o", "http.listen=192.0.2.1:80"], "192.0.2.1:80"),
     (["-o", "http.tls_listen=127.0.0.1:0", "-o", "http.tls_cert=/none", "-o", "http.tls_key=/none"], "/none"),
 ])
-def test_a_wrong_configuration(server, args, text):
+def test_invalid_configuration_aborts_the_upgrade(server, args, text):
     s = server(**addresses())
     s.call("REGISTER", "web", "10.0.0.1", 80, "ID", "a", "TTL", 0)
     with pytest.raises(ServerError) as error:
         s.replace(*(a.replace("{folder}", s.folder) for a in args))
     assert text in str(error.value)
-    goes_on(s, {"a"}, 0)
+    assert_serving(s, {"a"}, 0)
 
 
-def test_there_is_none(server):
+def test_replace_without_a_running_server_fails(server):
     s = server(**addresses())
     with pytest.raises(ServerError, match="there is no server on .* to replace; start without --replace"):
         s.replace("-o", f"dns.listen=127.0.0.1:{free_port()}")
 
 
-def test_another_format(server):
+def test_incompatible_handshake_version_is_rejected(server):
     """The test acts as the old process."""
     s = server(**addresses())
     other = f"127.0.0.1:{free_port()}"
@@ -158,7 +158,7 @@ def test_another_format(server):
     assert done.returncode == 1
 
 
-def test_strangers_fill_the_queue(server):
+def test_full_listen_backlog_times_out(server):
     s = server(**addresses())
     other, waiting = f"127.0.0.1:{free_port()}", []
     with socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET) as listener:
@@ -175,26 +175,26 @@ def test_strangers_fill_the_queue(server):
     assert done.returncode == 1 and "connection timed out" in done.stderr
 
 
-def test_who_ends_the_server_ends_both(server):
+def test_stopping_the_old_process_stops_the_new_one(server):
     """A new process that has received the registry would otherwise keep running."""
     s = server(**addresses())
     code = """import sys
-from upgrade import Successor, with_registry
+from upgrade import FakeNewProcess, after_handover
 class Ready:
     ready = {"dns": sys.argv[1:]}
-x = Successor(Ready)
-with_registry(x)
+x = FakeNewProcess(Ready)
+after_handover(x)
 print("ready", flush=True)
-x.hear()"""
+x.receive()"""
     with subprocess.Popen([sys.executable, "-c", code, s.ready["dns"][0]], stdout=subprocess.PIPE, text=True,
-                          env={**os.environ, "PYTHONPATH": os.pathsep.join(sys.path)}) as successor:
-        assert successor.stdout.readline() == "ready\n"
+                          env={**os.environ, "PYTHONPATH": os.pathsep.join(sys.path)}) as new_process:
+        assert new_process.stdout.readline() == "ready\n"
         s.stop()
-        assert successor.wait(TIMEOUT_S) == -signal.SIGTERM
+        assert new_process.wait(TIMEOUT_S) == -signal.SIGTERM
 
 
-@pytest.mark.skipif(os.geteuid() != 0, reason="only root can be somebody else")
-def test_only_its_own_user_may(open_program, server):
+@pytest.mark.skipif(os.geteuid() != 0, reason="switching users requires root")
+def test_other_users_cannot_replace_the_server(public_program, server):
     s = server(options={"server.user": "daemon"}, **addresses())
     code = f"""import socket
 s = socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET)
@@ -203,10 +203,10 @@ try:
     print(s.recv(100))
 except ConnectionError:
     print(b"")"""
-    for user, heard in ((65534, "b''"), ("daemon", "b'rollcalld ")):
+    for user, expected in ((65534, "b''"), ("daemon", "b'rollcalld ")):
         done = subprocess.run([sys.executable, "-c", code], user=user, capture_output=True, text=True,
                               timeout=TIMEOUT_S)
-        assert done.stdout.startswith(heard), done
+        assert done.stdout.startswith(expected), done
     done = subprocess.run([*s.command, "--replace"], user=65534, capture_output=True, text=True, timeout=TIMEOUT_S)
     assert "replace it as that user" in done.stderr, done
     s.replace()  # starts as root, then switches to the user daemon

@@ -15,7 +15,7 @@ def addresses():
     return {what: f"127.0.0.1:{free_port()}" for what in ("dns", "registry", "http")}
 
 
-class Successor:
+class FakeNewProcess:
     """Implements the handshake of src/daemon/upgrade/new_process.c."""
 
     def __init__(self, server):
@@ -24,17 +24,17 @@ class Successor:
         self.socket.connect(f"\0rollcalld/{server.ready['dns'][0]}")
         self.fds = []
 
-    def hear(self):
+    def receive(self):
         text, fds, _, _ = socket.recv_fds(self.socket, 8192, 64)
         self.fds += fds
         return text.decode()
 
-    def hear_until(self, word):
-        while not (text := self.hear()).startswith(word):
-            assert text, f"the end, before {word}"
+    def receive_until(self, word):
+        while not (text := self.receive()).startswith(word):
+            assert text, f"the connection closed before {word}"
         return text
 
-    def say(self, text):
+    def send(self, text):
         self.socket.send(text.encode())
 
     def end(self):
@@ -43,7 +43,7 @@ class Successor:
             os.close(fd)
 
 
-def with_registry(x):
-    x.hear_until("store ")
-    x.say("give")
-    x.hear_until("given ")
+def after_handover(x):
+    x.receive_until("store ")
+    x.send("give")
+    x.receive_until("given ")

@@ -14,13 +14,13 @@ HEADER = struct.pack("!6H", 0x4242, 0x0100, 1, 0, 0, 0)
 
 
 @pytest.fixture(scope="module")
-def world(module_server):
+def daemon(module_server):
     s = module_server()
     s.call("REGISTER", "web", "10.0.0.1", 80, "TTL", "1h")
     return s
 
 
-def is_well(s):
+def is_responsive(s):
     """Checks that a valid query is answered over UDP and TCP. UDP is retried, because a flood may have filled the
     socket buffer."""
     def answered():
@@ -29,7 +29,7 @@ def is_well(s):
         except dns.exception.Timeout:
             return False
 
-    return wait_until(answered, what="a good question is answered") \
+    return wait_until(answered, what="a valid query is answered") \
         and s.ask("web.service.local", tcp=True) == ["10.0.0.1"]
 
 
@@ -41,7 +41,7 @@ def flood(s, packets):
             if i % 16 == 15:
                 drain(sock)
         drain(sock)
-    assert is_well(s)
+    assert is_responsive(s)
 
 
 def drain(sock):
@@ -56,22 +56,22 @@ def drain(sock):
         sock.settimeout(0.2)
 
 
-def test_random_bytes(world):
+def test_random_bytes(daemon):
     rng = random.Random(1)
-    flood(world, [rng.randbytes(rng.randrange(1, 600)) for _ in range(5000)])
+    flood(daemon, [rng.randbytes(rng.randrange(1, 600)) for _ in range(5000)])
 
 
-def test_random_bytes_after_a_good_header(world):
+def test_random_bytes_after_a_valid_header(daemon):
     rng = random.Random(2)
-    flood(world, [HEADER + rng.randbytes(rng.randrange(0, 300)) for _ in range(5000)])
+    flood(daemon, [HEADER + rng.randbytes(rng.randrange(0, 300)) for _ in range(5000)])
 
 
-def test_every_prefix(world):
-    flood(world, [GOOD[:n] for n in range(len(GOOD))])
+def test_every_prefix(daemon):
+    flood(daemon, [GOOD[:n] for n in range(len(GOOD))])
 
 
-def test_every_flipped_bit(world):
-    flood(world, [GOOD[:i] + bytes([GOOD[i] ^ 1 << b]) + GOOD[i + 1:] for i in range(len(GOOD)) for b in range(8)])
+def test_every_flipped_bit(daemon):
+    flood(daemon, [GOOD[:i] + bytes([GOOD[i] ^ 1 << b]) + GOOD[i + 1:] for i in range(len(GOOD)) for b in range(8)])
 
 
 POINTERS = {
@@ -84,55 +84,55 @@ POINTERS = {
     "reserved 0x80": b"\x81a\0",
     "name of 256 bytes": b"\x3f" + b"a" * 63 + (b"\x3f" + b"b" * 63) * 3 + b"\0",
     "label past the end": b"\x3fabc",
-    "no end": b"\1a" * 100,
+    "unterminated": b"\1a" * 100,
 }
 
 
 @pytest.mark.parametrize("name", POINTERS.values(), ids=POINTERS.keys())
-def test_broken_names_are_formerr(world, name):
-    answer = world.dns.send_udp(HEADER + name + b"\0\1\0\1")
+def test_malformed_names_are_formerr(daemon, name):
+    answer = daemon.dns.send_udp(HEADER + name + b"\0\1\0\1")
     assert answer[:2] == b"\x42\x42" and answer[3] & 15 == 1
-    assert is_well(world)
+    assert is_responsive(daemon)
 
 
-def test_oversized_datagram(world):
-    answer = world.dns.send_udp(GOOD + b"\0" * 20000, timeout=1)
+def test_oversized_datagram(daemon):
+    answer = daemon.dns.send_udp(GOOD + b"\0" * 20000, timeout=1)
     assert answer is None or answer[3] & 15 == 1
-    assert is_well(world)
+    assert is_responsive(daemon)
 
 
 @pytest.mark.parametrize("size", [12, 100, 4096, 65535])
-def test_tcp_messages_of_rubbish(world, size):
-    with world.dns.tcp() as t:
+def test_tcp_garbage(daemon, size):
+    with daemon.dns.tcp() as t:
         t.send(b"\x42\x42\1\0\0\1\0\0\0\0\0\0" + b"\xff" * (size - 12))
         answer = t.receive()
         assert answer is None or answer[3] & 15 == 1
-    assert is_well(world)
+    assert is_responsive(daemon)
 
 
-def test_tcp_good_question_with_65535_bytes(world):
+def test_tcp_valid_query_of_65535_bytes(daemon):
     """The query is filled up with an EDNS padding option, which is unusual but valid."""
     padding = 65535 - len(GOOD) - 4
     packet = GOOD[:-2] + struct.pack("!HHH", padding + 4, 12, padding) + b"\0" * padding
     assert len(packet) == 65535
-    with world.dns.tcp() as t:
+    with daemon.dns.tcp() as t:
         t.send(packet)
         assert dns.message.from_wire(t.receive()).answer
-    assert is_well(world)
+    assert is_responsive(daemon)
 
 
-def test_tcp_too_short_messages(world):
+def test_tcp_too_short_messages(daemon):
     for size in range(12):
-        with world.dns.tcp() as t:
+        with daemon.dns.tcp() as t:
             t.send(b"\0" * size)
             t.send(GOOD)
             answer = t.receive()
             assert answer is None or answer[:2] == GOOD[:2]
-    assert is_well(world)
+    assert is_responsive(daemon)
 
 
-def test_tcp_byte_by_byte_and_all_at_once(world):
-    with world.dns.tcp() as t:
+def test_tcp_byte_by_byte_and_all_at_once(daemon):
+    with daemon.dns.tcp() as t:
         for byte in struct.pack("!H", len(GOOD)) + GOOD:
             t.send_raw(bytes([byte]))
         assert dns.message.from_wire(t.receive()).answer
@@ -141,19 +141,19 @@ def test_tcp_byte_by_byte_and_all_at_once(world):
             assert dns.message.from_wire(t.receive()).answer
 
 
-def test_half_a_message_is_given_up(server):
+def test_incomplete_tcp_message_times_out(server):
     s = server(options={"dns.tcp_idle": "500ms"})
     with s.dns.tcp() as t:
         t.send_raw(struct.pack("!H", len(GOOD)) + GOOD[:10])
         assert t.is_closed()
 
 
-def test_a_client_that_asks_and_never_reads(world):
+def test_client_that_never_reads_does_not_block_others(daemon):
     """The server stops reading from a client whose responses pile up."""
-    with world.dns.tcp(timeout=1) as t:
+    with daemon.dns.tcp(timeout=1) as t:
         try:
             for _ in range(2000):
                 t.send_raw((struct.pack("!H", len(GOOD)) + GOOD) * 50)
         except (TimeoutError, ConnectionError):
             pass
-        assert is_well(world)
+        assert is_responsive(daemon)

@@ -9,14 +9,14 @@ from etcd_server import Etcd
 from waiting import wait_until
 
 pytestmark = pytest.mark.xdist_group("import")
-FORMS = "skydns:/skydns, endpoints:/services, plain:/svc"
+FORMATS = "skydns:/skydns, endpoints:/services, plain:/svc"
 WEB_A = {"/skydns/local/service/web/rollcall-a": {"host": "10.0.0.1", "port": 80, "priority": 10, "weight": 100,
                                                   "ttl": 5},
          "/services/web/rollcall-a": {"Op": 0, "Addr": "10.0.0.1:80", "Metadata": None},
          "/svc/web/rollcall-a": "10.0.0.1:80"}
 
 
-def there(etcd):
+def contents(etcd):
     """Returns etcd's contents as {key: value}, without the cluster's internal keys."""
     found = json.loads(etcd.ctl("get", "", "--from-key", "--write-out=json")).get("kvs", [])
     pairs = {base64.b64decode(kv["key"]).decode(): base64.b64decode(kv["value"]).decode() for kv in found}
@@ -24,39 +24,39 @@ def there(etcd):
             if not key.startswith("/rollcall/")}
 
 
-def becomes(etcd, expected):
-    wait_until(lambda: there(etcd) == expected, what=f"etcd to have {sorted(expected)}")
+def wait_for(etcd, expected):
+    wait_until(lambda: contents(etcd) == expected, what=f"etcd contains {sorted(expected)}")
 
 
-def test_each_form_is_written_and_never_read(server):
+def test_each_format_is_exported_and_not_reimported(server):
     with Etcd() as etcd:
         etcd.ctl("put", "/svc/db/main", "10.0.0.3:83")
         db = {"/svc/db/main": "10.0.0.3:83"}  # a third-party key: neither modified nor exported again
-        s = server(options={"etcd.endpoints": etcd.endpoints, "etcd.export": FORMS, "etcd.import": FORMS,
+        s = server(options={"etcd.endpoints": etcd.endpoints, "etcd.export": FORMATS, "etcd.import": FORMATS,
                             "store.type": "sqlite",
                             "store.path": "{folder}/registry.db", "dns.ttl": "5s"})
         assert s.ask("db.service.local", "A") == ["10.0.0.3"]
         s.call("REGISTER", "web", "10.0.0.1", "80", "ID", "a")
-        becomes(etcd, {**db, **WEB_A})
+        wait_for(etcd, {**db, **WEB_A})
         s.restart()
-        wait_until(lambda: s.call("INFO", "export")["export_writes"] == 3, what="the keys to have another lease")
+        wait_until(lambda: s.call("INFO", "export")["export_writes"] == 3, what="the keys get a new etcd lease")
         assert s.call("INFO", "import")["import_instances"] == 1
-        assert there(etcd) == {**db, **WEB_A}
+        assert contents(etcd) == {**db, **WEB_A}
         assert s.call("DEREGISTER", "web", "a")
-        becomes(etcd, db)
+        wait_for(etcd, db)
         assert s.ask("web.service.local", "A") == []
     s.call("REGISTER", "web", "10.0.0.1", "80")  # etcd has been stopped
     assert s.ask("web.service.local", "A") == ["10.0.0.1"]
 
 
-def test_who_leads_next_goes_on(cluster):
+def test_new_leader_continues_the_export(cluster):
     c = cluster(nodes=2, options={"etcd.export": "plain:/svc", "etcd.session": "2s", "etcd.max_staleness": "1s"})
     c[0].call("REGISTER", "web", "10.0.0.1", "80", "ID", "a", "TTL", "10m")
-    becomes(c.etcd, {"/svc/web/rollcall-a": "10.0.0.1:80"})
+    wait_for(c.etcd, {"/svc/web/rollcall-a": "10.0.0.1:80"})
     leader = next(n for n in c.nodes if n.call("INFO", "export")["export_keys"] == 1)
     other = next(n for n in c.nodes if n is not leader)
     leader.kill()
-    wait_until(lambda: other.call("INFO", "export")["export_writes"] == 1, what="the other node to write the key")
-    assert there(c.etcd) == {"/svc/web/rollcall-a": "10.0.0.1:80"}
+    wait_until(lambda: other.call("INFO", "export")["export_writes"] == 1, what="the new leader writes the key")
+    assert contents(c.etcd) == {"/svc/web/rollcall-a": "10.0.0.1:80"}
     other.call("DEREGISTER", "web", "a")
-    becomes(c.etcd, {})
+    wait_for(c.etcd, {})

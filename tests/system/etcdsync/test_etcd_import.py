@@ -37,7 +37,7 @@ def found(s, name):
 
 
 @pytest.mark.parametrize("store", ["memory", "sqlite"])
-def test_each_form_is_found(importer, etcd, store):
+def test_each_format_is_imported(importer, etcd, store):
     etcd.ctl("put", "/skydns/local/service/web/x1", json.dumps({"host": "10.0.0.1", "port": 81, "ttl": 60}))
     etcd.ctl("put", "/services/api/10.0.0.2:82", json.dumps({"Op": 0, "Addr": "10.0.0.2:82", "Metadata": None}))
     s = importer(**{"store.type": store, "store.path": "{folder}/registry.db"})
@@ -45,20 +45,20 @@ def test_each_form_is_found(importer, etcd, store):
     etcd.ctl("put", "user_service", "10.0.0.4:84")
     for name, address, port in (("web", "10.0.0.1", 81), ("api", "10.0.0.2", 82), ("db", "10.0.0.3", 83),
                                 ("user_service", "10.0.0.4", 84)):
-        wait_until(lambda n=name, a=address: s.ask(f"{n}.service.local", "A") == [a], what=f"{name} to be found")
+        wait_until(lambda n=name, a=address: s.ask(f"{n}.service.local", "A") == [a], what=f"{name} resolves")
         assert found(s, f"{name}.service.local")[0][0] == port
     assert s.call("INFO", "import")["import_instances"] == 4
     assert s.cli("ls", "db").stdout.splitlines()[1].split() == ["main", "10.0.0.3:83", "passing", "1",
                                                                 "etcd:/svc/db/main"]
 
 
-def test_no_name_is_denied_before_all_is_read(importer, etcd):
+def test_startup_waits_for_the_initial_import(importer, etcd):
     etcd.ctl("put", "/svc/web/a", "10.0.0.1:80")
     s = importer()
     assert s.ask("web.service.local", "A") == ["10.0.0.1"]  # the first query after startup
 
 
-def test_without_etcd_the_rest_is_served(server):
+def test_registrations_are_served_without_etcd(server):
     s = server(options={"etcd.endpoints": "127.0.0.1:1", "etcd.import": IMPORT})
     s.call("REGISTER", "web", "10.0.0.1", "80")
     assert s.ask("web.service.local", "A") == ["10.0.0.1"]
@@ -66,57 +66,57 @@ def test_without_etcd_the_rest_is_served(server):
     assert "event=imported" not in s.log()
 
 
-def test_it_goes_with_its_lease(importer, etcd):
+def test_instance_expires_with_its_etcd_lease(importer, etcd):
     import etcd3
     host, port = etcd.endpoints.split(":")
     client = etcd3.client(host=host, port=int(port))
     s = importer()
     lease = client.lease(2)
     client.put("/svc/web/a", "10.0.0.1:80", lease=lease)
-    wait_until(lambda: s.ask("web.service.local", "A") == ["10.0.0.1"], what="it to be found")
+    wait_until(lambda: s.ask("web.service.local", "A") == ["10.0.0.1"], what="the instance resolves")
     lease.refresh()
     assert s.ask("web.service.local", "A") == ["10.0.0.1"]
-    wait_until(lambda: s.ask("web.service.local", "A") == [], what="it to go with its lease")
+    wait_until(lambda: s.ask("web.service.local", "A") == [], what="the etcd lease expires")
     client.close()
 
 
-def test_nobody_else_changes_it(importer, etcd):
+def test_imported_instance_cannot_be_deregistered(importer, etcd):
     s = importer()
     etcd.ctl("put", "/svc/web/a", "10.0.0.1:80")
-    wait_until(lambda: s.ask("web.service.local", "A") == ["10.0.0.1"], what="it to be found")
+    wait_until(lambda: s.ask("web.service.local", "A") == ["10.0.0.1"], what="the instance resolves")
     done = s.redis_cli("DEREGISTER", "web", "a", check=False)
     assert "is defined by etcd:/svc/web/a: change it there" in done
     assert "etcd:/svc/web/a" in s.redis_cli("LIST", "web")
 
 
-def test_a_bad_value_is_said_once(importer, etcd):
+def test_invalid_value_is_logged_once(importer, etcd):
     s = importer()
     etcd.ctl("put", "/svc/web/a", "10.0.0.1:http")
     etcd.ctl("put", "/svc/web/b", "10.0.0.2:80")
-    wait_until(lambda: s.ask("web.service.local", "A") == ["10.0.0.2"], what="the good one to be found")
+    wait_until(lambda: s.ask("web.service.local", "A") == ["10.0.0.2"], what="the valid instance resolves")
     lines = [line for line in s.log().splitlines() if "import_skipped" in line]
     assert len(lines) == 1 and "/svc/web/a" in lines[0] and "a number from 0 to 65535" in lines[0]
 
 
-def test_it_is_checked(importer, etcd):
+def test_imported_instance_is_health_checked(importer, etcd):
     s = importer("[service web]\ncheck = tcp://:1 interval=100ms timeout=100ms fall=1\n")
     etcd.ctl("put", "/svc/web/a", "127.0.0.1:80")
-    wait_until(lambda: "critical" in s.redis_cli("LIST", "web"), what="its check to fail")
+    wait_until(lambda: "critical" in s.redis_cli("LIST", "web"), what="the check fails")
     assert s.ask("web.service.local", "A") == []
 
 
-def test_a_restart_goes_on_where_it_was(importer, etcd):
+def test_restart_restores_health_state(importer, etcd):
     """A recently healthy instance is served until its checks fail."""
     with socket.create_server(("127.0.0.1", 0)) as backend:
         s = importer(f"[service web]\ncheck = tcp://:{backend.getsockname()[1]} interval=10m fall=3\n",
                      **{"store.type": "sqlite", "store.path": "{folder}/registry.db"})
         etcd.ctl("put", "/svc/web/a", "127.0.0.1:80")
-        wait_until(lambda: s.ask("web.service.local", "A") == ["127.0.0.1"], what="its check to pass")
+        wait_until(lambda: s.ask("web.service.local", "A") == ["127.0.0.1"], what="the check passes")
     s.restart()
     assert s.ask("web.service.local", "A") == ["127.0.0.1"]
 
 
-def test_who_takes_the_place_of_a_server_has_it_at_once(server, etcd):
+def test_upgrade_keeps_serving_imported_instances(server, etcd):
     etcd.ctl("put", "/svc/web/a", "10.0.0.1:80")
     s = server(options={"etcd.endpoints": etcd.endpoints, "etcd.import": IMPORT},
                **{what: f"127.0.0.1:{free_port()}" for what in ("dns", "registry", "http")})
@@ -126,7 +126,7 @@ def test_who_takes_the_place_of_a_server_has_it_at_once(server, etcd):
     assert (load.lost, load.wrong) == (0, 0)
 
 
-def test_without_etcd_nobody_takes_the_place_of_who_has_it(importer, etcd):
+def test_upgrade_is_aborted_without_etcd(importer, etcd):
     """While the new process waits for etcd, no lease expires and neither process changes the registry."""
     etcd.ctl("put", "/svc/web/a", "10.0.0.1:80")
     s = importer(**{"registry.session_grace": "1s", "store.type": "sqlite", "store.path": "{folder}/registry.db",
@@ -148,13 +148,13 @@ def test_without_etcd_nobody_takes_the_place_of_who_has_it(importer, etcd):
         log = s.log()
         assert "event=expired" not in log and "id=b" not in log[:log.index("event=upgrade_failed")]
         wait_until(lambda: sorted(s.ask("web.service.local", "A")) == ["10.0.0.2", "10.0.0.3"],
-                   what="what was missed to be found")
+                   what="the missed changes are imported")
 
 
 # ── in a cluster ──
 
 
-def test_a_cluster_has_it_once(cluster):
+def test_cluster_imports_puts_and_deletes(cluster):
     c = cluster(nodes=2, options={"etcd.import": IMPORT})
     c.etcd.ctl("put", "/svc/web/a", "10.0.0.1:80")
     c.wait_answer("web", ["10.0.0.1"])
@@ -164,7 +164,7 @@ def test_a_cluster_has_it_once(cluster):
     c.wait_answer("web", [])
 
 
-def test_the_nodes_share_it(cluster):
+def test_imported_instances_are_spread_over_nodes(cluster):
     """One node imports all instances, but the health checks must be distributed."""
     import etcd3
     c = cluster(nodes=2, options={"etcd.import": IMPORT})
@@ -175,13 +175,13 @@ def test_the_nodes_share_it(cluster):
         client.transaction(compare=[], success=puts, failure=[])
     client.close()
 
-    def has_its_share():
-        there = [i.get("owner") for i in listed(c[0], "web")]  # None: this node itself
-        return len(there) == 200 and 30 <= there.count(None) <= 170
-    wait_until(has_its_share, what="both to have some")
+    def is_balanced():
+        owners = [i.get("owner") for i in listed(c[0], "web")]  # None: this node itself
+        return len(owners) == 200 and 30 <= owners.count(None) <= 170
+    wait_until(is_balanced, what="both nodes own instances")
 
 
-def test_who_leads_next_goes_on(cluster):
+def test_new_leader_continues_the_import(cluster):
     c = cluster(nodes=2, options={"etcd.import": IMPORT})
     c.etcd.ctl("put", "/svc/web/a", "10.0.0.1:80")
     c.etcd.ctl("put", "/svc/web/b", "10.0.0.2:80")
@@ -194,18 +194,18 @@ def test_who_leads_next_goes_on(cluster):
     c.wait_answer("web", ["10.0.0.2", "10.0.0.3"])
 
 
-def test_a_cluster_brings_it_back(cluster):
+def test_cluster_reimports_a_deregistered_instance(cluster):
     c = cluster(nodes=2, options={"etcd.import": IMPORT})
     c.etcd.ctl("put", "/svc/web/a", "10.0.0.1:80")
     c.wait_answer("web", ["10.0.0.1"])
     assert c[0].call("DEREGISTER", "web", "a")
     wait_until(lambda: len([line for n in c.nodes for line in n.log().splitlines()
                             if "event=registered" in line and "service=web" in line]) >= 2,
-               what="it to be registered again")
+               what="the instance is imported again")
     c.wait_answer("web", ["10.0.0.1"])
 
 
-def test_who_registers_with_a_cluster_keeps_the_id(cluster):
+def test_cluster_registration_takes_precedence_over_import(cluster):
     c = cluster(nodes=2, options={"etcd.import": IMPORT})
     c[0].call("REGISTER", "web", "10.0.0.9", "80", "ID", "a")
     c.etcd.ctl("put", "/svc/web/a", "10.0.0.1:80")

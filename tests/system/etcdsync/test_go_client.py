@@ -11,7 +11,7 @@ import etcd_server
 from http_client import register
 from waiting import wait_until
 
-pytestmark = [pytest.mark.xdist_group("registrar"), pytest.mark.about_others,
+pytestmark = [pytest.mark.xdist_group("registrar"), pytest.mark.third_party,
               pytest.mark.seconds(900)]  # compiling the client takes 70 seconds
 GO = "/usr/share/gocode"
 if shutil.which("go") is None or not os.path.isdir(f"{GO}/src/go.etcd.io/etcd/clientv3"):
@@ -45,23 +45,23 @@ def registrar(program, tmp_path):
         process.communicate()
 
 
-def test_tutorials_work_unchanged(server, registrar):
+def test_go_client_registrations_are_imported(server, registrar):
     with etcd_server.Etcd() as etcd:
         s = server(options={"etcd.endpoints": etcd.endpoints, "etcd.import": "plain:=user_service"})
         _, seen = registrar(etcd.endpoints, "discover", "user_service")
         one, _ = registrar(etcd.endpoints, "register", "user_service/a", "10.0.0.1:8080", "2")
         two, _ = registrar(etcd.endpoints, "register", "user_service/b", "10.0.0.2:8081", "2")
-        wait_until(lambda: len(seen()) == 2, what="both to be registered")
+        wait_until(lambda: len(seen()) == 2, what="both instances are registered")
         wait_until(lambda: {r.port for r in s.query("user_service.service.local", "SRV").answer[0]} == {8080, 8081},
-                   what="both to be found")
+                   what="both instances resolve")
         one.kill()
         wait_until(lambda: s.ask("user_service.service.local", "A") == ["10.0.0.2"],
-                   what="the dead one to go with its lease")
+                   what="the killed client's lease expires")
         assert two.poll() is None
         assert seen()[-1] == "delete user_service/a"
 
 
-def test_they_find_who_registers_here(server, registrar, tmp_path):
+def test_go_client_discovers_exported_instances(server, registrar, tmp_path):
     """Covers the registration protocol, HTTP and service files."""
     with etcd_server.Etcd() as etcd:
         file = tmp_path / "services.d" / "web.json"
@@ -74,12 +74,12 @@ def test_they_find_who_registers_here(server, registrar, tmp_path):
         assert register(s, "web", ID="b") == 200
         file.write_text(json.dumps({"services": {"web": ["10.0.0.3:80"]}}))
         wait_until(lambda: {line.split()[-1] for line in seen()} == {"10.0.0.1:80", "10.0.0.2:80", "10.0.0.3:80"},
-                   what="all to be found")
+                   what="all instances are discovered")
         wait_until(lambda: {line.split()[-1] for line in endpoints()} == {"10.0.0.1:80", "10.0.0.2:80", "10.0.0.3:80"},
-                   what="all to be found by etcd's own package")
+                   what="etcd's endpoints package discovers all instances")
         s.call("DEREGISTER", "web", "a")
-        wait_until(lambda: seen()[-1] == "delete /svc/web/rollcall-a", what="it to go")
+        wait_until(lambda: seen()[-1] == "delete /svc/web/rollcall-a", what="the key is deleted")
         file.unlink()
         wait_until(lambda: endpoints()[-2:] == ["delete services/web/rollcall-a",
                                                 "delete services/web/rollcall-10-0-0-3-80"],
-                   what="what the file said to go")
+                   what="the static instance's key is deleted")

@@ -42,7 +42,7 @@ def reason(answer):
     return [o.text for o in answer.options if o.otype == 15][-1]
 
 
-def test_a_service_is_found_where_it_is(clusters):
+def test_service_resolves_locally_or_by_failover(clusters):
     dc1, dc2, dc3 = clusters.servers
     dc2.call("REGISTER", "web", "10.2.0.1", 80, "ID", "a2")
     dc3.call("REGISTER", "web", "10.3.0.1", 80, "ID", "a3", "TAG", "v1")
@@ -71,7 +71,7 @@ def test_a_service_is_found_where_it_is(clusters):
         dc1.call("REGISTER", "dc2", "10.1.0.1", 80)
 
 
-def test_a_query_over_http_says_who_is_asked(clusters):
+def test_http_query_explains_failover(clusters):
     """The endpoint cannot query other clusters, and must not wait for a response that is never built."""
     dc1 = clusters.servers[0]
     dc1.call("REGISTER", "web", "10.1.0.1", 80, "ID", "a1")
@@ -85,7 +85,7 @@ def test_a_query_over_http_says_who_is_asked(clusters):
         404, "this name belongs to another cluster and can only be queried over DNS")
 
 
-def test_clusters_that_name_each_other_ask_once(clusters):
+def test_mutual_failover_does_not_loop(clusters):
     dc1, dc2, dc3 = clusters.servers
     answer = dc1.query("web.service.local", use_edns=0)
     assert answer.rcode() == dns.rcode.NXDOMAIN and not answer.answer
@@ -95,7 +95,7 @@ def test_clusters_that_name_each_other_ask_once(clusters):
         assert int(info["failovers"]) == 0 and int(info["sent"]) == 0
 
 
-def test_clusters_that_are_gone_are_not_waited_for(clusters):
+def test_unreachable_clusters_yield_the_local_response(clusters):
     dc1, dc2, dc3 = clusters.servers
     dc1.call("REGISTER", "web", "10.1.0.1", 80, "ID", "a1")
     dc1.call("DRAIN", "web", "a1")
@@ -110,7 +110,7 @@ def test_clusters_that_are_gone_are_not_waited_for(clusters):
     wait_until(lambda: dc1.ask("web.service.local") == ["10.2.0.1"])
 
 
-def test_no_name_of_ours_is_in_a_clusters_part():
+def test_static_name_in_a_cluster_subdomain_is_rejected():
     s = Server(options={"dns.domain": f"{DOMAIN},example.org", "dns.zone_file": "{folder}/ours,{folder}/other",
                         "store.type": "memory", f"forward dc2.{DOMAIN}.upstreams": "192.0.2.1"})
     try:

@@ -38,7 +38,7 @@ def forwarding(server, *upstreams, **options):
 
 
 @pytest.mark.parametrize("tcp", [False, True], ids=["udp", "tcp"])
-def test_the_answer_is_the_upstreams(server, tcp):
+def test_upstream_response_is_relayed(server, tcp):
     def everything(query):
         answer = found(query)
         answer.flags |= dns.flags.AD
@@ -58,7 +58,7 @@ def test_the_answer_is_the_upstreams(server, tcp):
         assert query.ednsflags & dns.flags.DO and query.flags & dns.flags.RD
 
 
-def test_flags_of_the_question_go_on_and_its_options_do_not(server):
+def test_query_flags_are_forwarded_but_edns_options_are_not(server):
     with Upstream() as u:
         s = forwarding(server, u, forward__tries=1)
         cookie = dns.edns.GenericOption(10, b"12345678")
@@ -71,7 +71,7 @@ def test_flags_of_the_question_go_on_and_its_options_do_not(server):
         assert plain.edns == -1
 
 
-def test_the_log_tells_when_no_upstream_helps(server):
+def test_failure_of_all_upstreams_is_logged(server):
     with Upstream(failed("REFUSED")) as refusing, Upstream(silent) as dead:
         dead.close()
         s = forwarding(server, refusing, dead)
@@ -84,7 +84,7 @@ def test_the_log_tells_when_no_upstream_helps(server):
         wait_until(lambda: "upstreams_recovered" in s.log())
 
 
-def test_an_upstream_that_asks_us_in_turn_is_noticed(server):
+def test_forwarding_loop_is_detected(server):
     names = (f"n{i}.example.org" for i in itertools.count())
     with Upstream() as u:
         s = forwarding(server, u, forward__timeout="1s")
@@ -94,7 +94,7 @@ def test_an_upstream_that_asks_us_in_turn_is_noticed(server):
         assert "forwarding_loop" in str(s.call("INFO", "forward"))
 
 
-def test_names_of_ours_stay_here(server):
+def test_local_names_are_not_forwarded(server):
     with Upstream() as u:
         s = forwarding(server, u)
         s.call("REGISTER", "web", "10.0.0.1", 80)
@@ -107,7 +107,7 @@ def test_names_of_ours_stay_here(server):
         assert not u.queries
 
 
-def test_domains_of_their_own(server):
+def test_per_domain_upstreams(server):
     with Upstream() as outside, Upstream(lambda q: found(q, "10.1.1.1")) as corp:
         s = forwarding(server, outside, **{"forward corp.example__upstreams": corp.address,
                                            "forward 10.in-addr.arpa__upstreams": corp.address,
@@ -119,7 +119,7 @@ def test_domains_of_their_own(server):
         assert answer.rcode() == dns.rcode.REFUSED and extended_error(answer)[0] == 20
 
 
-def test_a_truncated_answer_is_asked_again_over_tcp(server):
+def test_truncated_response_is_retried_over_tcp(server):
     def large(query):
         answer = found(query)
         for i in range(200):
@@ -138,7 +138,7 @@ def test_a_truncated_answer_is_asked_again_over_tcp(server):
         assert [transport for _, transport, _ in u.queries] == ["udp", "tcp"]
 
 
-def test_answers_over_tcp_come_when_they_come(server):
+def test_tcp_responses_may_be_out_of_order(server):
     """A slow query does not block later ones, and the client may half-close the connection."""
     gate = threading.Event()
 
@@ -160,20 +160,20 @@ def test_answers_over_tcp_come_when_they_come(server):
             assert tcp.receive() is None
 
 
-def test_a_client_that_goes_away_takes_its_questions_along(server):
+def test_disconnect_cancels_pending_queries(server):
     with Upstream(silent) as u:
         s = forwarding(server, u)
         for i in range(20):
             with s.dns.tcp() as tcp:
                 for k in range(20):
                     tcp.send(dns.message.make_query(f"n{k}.{i}.example", "A").to_wire())
-                wait_until(lambda i=i: counter(s, "forward_queries") == 20 * (i + 1), what="the questions came")
-        wait_until(lambda: counter(s, "tcp_open", "dns") == 0, what="all are closed")
+                wait_until(lambda i=i: counter(s, "forward_queries") == 20 * (i + 1), what="the queries have arrived")
+        wait_until(lambda: counter(s, "tcp_open", "dns") == 0, what="all connections are closed")
         u.behave = found
         assert s.ask(NAME) == [ADDRESS]
 
 
-def test_upstreams_that_fail_are_servfail_and_say_why(server):
+def test_upstream_failure_is_servfail_with_ede(server):
     with Upstream(silent) as u:
         s = forwarding(server, u, forward__timeout="500ms")
         numbers = itertools.count()
@@ -204,7 +204,7 @@ def test_another_upstream_takes_over(server):
             assert answer.rcode() == (dns.rcode.NOERROR if i < 30 else dns.rcode.SERVFAIL)
 
 
-def test_a_thousand_clients_with_one_question_are_one_query(server):
+def test_identical_queries_are_coalesced(server):
     gate = threading.Event()
 
     def behave(query):
@@ -218,7 +218,7 @@ def test_a_thousand_clients_with_one_question_are_one_query(server):
             query = dns.message.make_query(NAME, "A")
             query.id = i
             sock.send(query.to_wire())
-        wait_until(lambda: counter(s, "forward_queries") == 200, what="all have asked")
+        wait_until(lambda: counter(s, "forward_queries") == 200, what="all queries have arrived")
         gate.set()
         for i, sock in enumerate(sockets):
             answer = dns.message.from_wire(sock.recv(4096))
@@ -227,7 +227,7 @@ def test_a_thousand_clients_with_one_question_are_one_query(server):
         assert len(u.queries) == 1 and counter(s, "coalesced") == 199
 
 
-def test_answers_of_others_are_never_believed(server):
+def test_spoofed_responses_are_ignored(server):
     """The upstream simulates an attacker, using wrong IDs, questions, source ports and source addresses."""
     def forge(query):
         if query.transport == "tcp":  # the server switches to TCP after many unmatched responses
@@ -236,9 +236,9 @@ def test_answers_of_others_are_never_believed(server):
         other = found(dns.message.make_query("other.example", "A", id=query.id), "198.51.100.66").to_wire()
         port = u.queries[-1][2]
         for source in ("127.0.0.1", "127.0.0.2"):
-            with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as stranger:
-                stranger.bind((source, 0))
-                stranger.sendto(good, ("127.0.0.1", port))
+            with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as attacker:
+                attacker.bind((source, 0))
+                attacker.sendto(good, ("127.0.0.1", port))
         wrong_ids = [struct.pack("!H", (query.id + i) % 65536) + good[2:] for i in (1, 2, 256, 32768)]
         return [*wrong_ids, other, good[:20], b"", found(query)]
 
@@ -249,7 +249,7 @@ def test_answers_of_others_are_never_believed(server):
         assert counter(s, "unmatched_responses") > 50
 
 
-def test_a_flood_of_forged_answers_goes_nowhere(server):
+def test_spoofing_flood_triggers_tcp(server):
     """Sends 100,000 forged responses from the upstream's address and port, trying all wrong IDs first."""
     def flood(query):
         if query.transport == "tcp":
@@ -274,7 +274,7 @@ def test_names_in_random_case(server):
         assert u.names()[0] != "a-rather-long-name.example.org." and answer.answer
 
 
-def test_ports_are_many_and_change(server):
+def test_source_ports_and_ids_vary(server):
     with Upstream() as u:
         s = forwarding(server, u)
         for i in range(100):
@@ -283,7 +283,7 @@ def test_ports_are_many_and_change(server):
         assert len({query.id for query, _, _ in u.queries}) > 90
 
 
-def test_who_may_not_is_told_so(server):
+def test_denied_client_is_refused(server):
     with Upstream() as u:
         s = forwarding(server, u, forward__allow="10.0.0.0/8")
         s.call("REGISTER", "web", "10.0.0.1", 80)
@@ -295,19 +295,19 @@ def test_who_may_not_is_told_so(server):
         assert not u.queries
 
 
-def test_a_reload_changes_upstreams_and_loses_no_question(server):
+def test_reload_changes_upstreams_without_losing_queries(server):
     with Upstream(silent) as a, Upstream() as b:
         s = server(config=f"[forward]\nupstreams = {a.address}\ntimeout = 20s\n")
         with s.dns.udp_socket() as sock:
             sock.send(dns.message.make_query(NAME, "A").to_wire())
-            wait_until(lambda: a.queries, what="it was asked")
+            wait_until(lambda: a.queries, what="the upstream receives the query")
             s.write("rollcalld.conf", f"[forward]\nupstreams = {b.address}\ntimeout = 20s\n")
             s.call("PING")
             s.signal(1)
             assert dns.message.from_wire(sock.recv(4096)).answer
 
 
-def test_the_systems_upstreams_are_found_and_followed(server, tmp_path):
+def test_upstreams_track_resolv_conf(server, tmp_path):
     """Needs port 53, because resolv.conf cannot specify ports. The file is a symlink, as on many systems."""
     try:
         first, second = Upstream(host="127.0.0.61", port=53), \
@@ -324,7 +324,7 @@ def test_the_systems_upstreams_are_found_and_followed(server, tmp_path):
         wait_until(lambda: s.ask(NAME) == ["10.9.9.9"], what="the new upstream answers")
 
 
-def test_a_server_never_asks_itself(server):
+def test_server_never_forwards_to_itself(server):
     s = server(options={"forward.upstreams": "{folder}/resolv.conf"}, dns="127.0.0.63:53"
                if os.geteuid() == 0 else "127.0.0.1:0",
                files={"resolv.conf": "nameserver 127.0.0.63\n" if os.geteuid() == 0 else ""})
@@ -351,7 +351,7 @@ def test_local_names_do_not_wait_for_dead_upstreams(server, dies):
                 took.append(time.monotonic() - begin)
             assert sorted(took)[len(took) // 2] < 0.3  # a busy machine may delay some
         wait_until(lambda: sum(counter(s, name) for name in ("answered", "failed", "overload_rejected")) == 10000,
-                   what="each was told")
+                   what="every query gets a response")
         assert (counter(s, "answered") > 0) == dies and counter(s, "failed") > 0
 
 

@@ -19,7 +19,7 @@ def ttl(answer):
     return answer.answer[0].ttl
 
 
-def test_one_question_for_many(server):
+def test_repeated_queries_are_served_from_the_cache(server):
     with Upstream() as u:
         s = server(options={"forward.upstreams": u.address, **ONCE})
         begin = time.monotonic()
@@ -27,18 +27,18 @@ def test_one_question_for_many(server):
             assert s.ask(NAME) == [ADDRESS]
         assert s.ask("WWW.Example.ORG") == [ADDRESS] and s.ask(NAME, tcp=True) == [ADDRESS]
         assert u.names() == [f"{NAME}."]
-        wait_until(lambda: ttl(s.query(NAME)) < 300, what="its TTL counts down")
+        wait_until(lambda: ttl(s.query(NAME)) < 300, what="the cached TTL counts down")
         assert ttl(s.query(NAME)) >= 300 - (time.monotonic() - begin) - 1
 
 
-def test_names_that_do_not_exist(server):
-    def nobody(query):
+def test_nxdomain_is_cached(server):
+    def nxdomain(query):
         answer = dns.message.make_response(query)
         answer.set_rcode(dns.rcode.NXDOMAIN)
         answer.authority.append(dns.rrset.from_text("example.org.", 300, "IN", "SOA", "ns. mail. 1 2 3 4 60"))
         return answer
 
-    with Upstream(nobody) as u:
+    with Upstream(nxdomain) as u:
         s = server(options={"forward.upstreams": u.address, **ONCE})
         assert s.query(NAME).authority[0].ttl == 300  # the first response is relayed unchanged
         for _ in range(10):
@@ -55,13 +55,13 @@ def test_without_a_cache(server):
         assert len(u.queries) == 10
 
 
-def test_stale_answers_when_nobody_answers(server):
+def test_stale_response_is_served_on_upstream_timeout(server):
     with Upstream(lambda query: found(query, ttl=1)) as u:
         s = server(options={"forward.upstreams": u.address, "forward.serve_stale": "1h"})
         assert s.ask(NAME, use_edns=0) == [ADDRESS]
         u.behave = silent
         answer = wait_until(lambda: (lambda a: a if extended_error(a) else None)(s.query(NAME, use_edns=0)),
-                            what="it is stale")
+                            what="a stale response is served")
         assert extended_error(answer)[0] == 3 and ttl(answer) == 30 and answer.answer
 
         def is_prompt():
@@ -74,7 +74,7 @@ def test_stale_answers_when_nobody_answers(server):
         assert s.dns.rcode("other.example.org") == "SERVFAIL"
 
 
-def test_forged_answers_never_enter(server):
+def test_forged_responses_are_not_cached(server):
     def flood(query):
         if query.transport == "tcp":
             return found(query)

@@ -19,13 +19,13 @@ def target():
         yield t
 
 
-def patient(check):
+def with_timeout(check):
     """Adds a generous timeout, because the target shares this process with the test."""
     return check if check.startswith("ttl") or "timeout=" in check else f"{check} timeout=20s"
 
 
 def register(s, port, *checks, id="a", address="127.0.0.1", more=()):
-    words = [w for c in checks for w in ("CHECK", patient(c))]
+    words = [w for c in checks for w in ("CHECK", with_timeout(c))]
     return s.call("REGISTER", "web", address, port, "ID", id, "TTL", "0", *words, *more)
 
 
@@ -45,7 +45,7 @@ def test_not_served_before_the_first_result(server, target):
     s = server()
     target.delay_s = 20
     register(s, target.port, "http:/// interval=1h")
-    wait_until(lambda: target.running == 1, what="the probe is under way")
+    wait_until(lambda: target.running == 1, what="the probe is in flight")
     assert state(s, "web", "a") == "starting"
     answer = s.query(WEB, use_edns=0)
     assert not answer.answer
@@ -59,10 +59,10 @@ def test_killed_target_leaves_dns_and_comes_back(server, target):
     register(s, target.port, "http:/// interval=100ms rise=2 fall=3")
     wait_until(lambda: s.ask(WEB) == ["127.0.0.1"])
     target.stop()
-    wait_until(lambda: s.ask(WEB) == [], what="it left DNS")
+    wait_until(lambda: s.ask(WEB) == [], what="the instance leaves DNS")
     assert check(s, "web", "a") == ("critical", "connection refused")
     target.start()
-    wait_until(lambda: s.ask(WEB) == ["127.0.0.1"], what="it came back")
+    wait_until(lambda: s.ask(WEB) == ["127.0.0.1"], what="the instance returns to DNS")
 
 
 def test_fall_failures_and_rise_successes_in_a_row(server, target):
@@ -82,7 +82,7 @@ def test_fall_failures_and_rise_successes_in_a_row(server, target):
     assert target.counts[200] >= 4
 
 
-def test_failures_between_successes_change_nothing(server, target):
+def test_intermittent_failures_do_not_change_the_state(server, target):
     s = server()
     register(s, target.port, "http:/// interval=100ms fall=20")
     wait_state(s, "passing")
@@ -96,7 +96,7 @@ def test_failures_between_successes_change_nothing(server, target):
     assert instance(s, "web", "a")["revision"] == revision
 
 
-def test_expect_names_the_good_status(server, target):
+def test_expect_sets_the_passing_status(server, target):
     s = server()
     target.status = 401
     register(s, target.port, "http:///private interval=1h expect=401")
@@ -113,7 +113,7 @@ def test_timeout_is_critical(server, target):
     target.delay.set()
 
 
-def test_connections_are_kept(server, target):
+def test_connections_are_reused(server, target):
     s = server()
     register(s, target.port, "http:/// interval=100ms")
     wait_until(lambda: target.counts.get(200, 0) >= 10)
@@ -155,7 +155,7 @@ def test_tcp(server):
         wait_state(s, "passing")
 
 
-def test_the_worst_check_decides(server, target):
+def test_worst_check_decides(server, target):
     s = server()
     with HttpTarget() as other:
         register(s, target.port, "http:/// interval=100ms fall=1 rise=1",
@@ -199,13 +199,13 @@ def test_deregistered_is_not_probed_again(server, target):
     stays(lambda: len(target.paths) <= 1, 0.5)  # one probe may have been in flight
 
 
-def test_remove_deregisters_what_stays_critical(server, target):
+def test_remove_deregisters_a_persistently_critical_instance(server, target):
     s = server()
     register(s, target.port, "http:/// interval=100ms fall=1 remove=1s")
     wait_state(s, "passing")
     target.stop()
     s.wait_log("new=critical")
-    wait_until(lambda: state(s, "web", "a") is None, what="it was removed")
+    wait_until(lambda: state(s, "web", "a") is None, what="the instance is removed")
     assert s.dns.rcode(WEB) == "NXDOMAIN"
     s.wait_log("event=removed")
 
@@ -213,7 +213,7 @@ def test_remove_deregisters_what_stays_critical(server, target):
 # ── ttl checks ──
 
 
-def test_ttl_check_lives_on_reports(server):
+def test_ttl_check_follows_reports(server):
     s = server()
     register(s, 80, "ttl 4s")
     assert state(s, "web", "a") == "starting"
@@ -234,7 +234,7 @@ def test_ttl_check_with_remove(server):
     s = server()
     register(s, 80, "ttl 500ms remove=1s")
     s.call("REPORT", "web", "a", "PASSING")
-    wait_until(lambda: state(s, "web", "a") is None, what="silence, then removed")
+    wait_until(lambda: state(s, "web", "a") is None, what="the instance is removed after reports stop")
 
 
 # ── https ──
@@ -288,7 +288,7 @@ def test_reload_changes_the_check_of_the_service(server, target):
     wait_state(s, "passing")
     s.write("rollcalld.conf", "[service web]\ncheck = http:///new interval=100ms timeout=20s\n")
     s.signal(1)
-    wait_until(lambda: "/new" in target.paths, what="the new check is made")
+    wait_until(lambda: "/new" in target.paths, what="the new check runs")
     assert s.ask(WEB) == ["127.0.0.1"]  # the instance stays in DNS during the reload
 
 

@@ -28,19 +28,19 @@ def test_states_of_services(server):
                "gone")
 
 
-def test_it_goes_and_comes_back(server):
+def test_instance_fails_and_recovers(server):
     s = server()
     with HealthTarget() as t:
         probed(s, t.port, "grpc:// interval=100ms", ("passing", "SERVING"))
         t.services[""] = NOT_SERVING
-        wait_until(lambda: s.ask("web.service.local") == [], what="it left DNS")
+        wait_until(lambda: s.ask("web.service.local") == [], what="the instance leaves DNS")
         t.services[""] = SERVING
-        wait_until(lambda: s.ask("web.service.local") == ["127.0.0.1"], what="it came back")
-    wait_until(lambda: state(s, "web", "a") == "critical", what="the server is gone")
+        wait_until(lambda: s.ask("web.service.local") == ["127.0.0.1"], what="the instance returns to DNS")
+    wait_until(lambda: state(s, "web", "a") == "critical", what="the check fails")
     assert check(s, "web", "a") == ("critical", "connection refused")
 
 
-def test_servers_that_know_no_health(server):
+def test_missing_health_service_is_critical(server):
     s = server()
     with HealthTarget(has_health=False) as t:
         probed(s, t.port, "grpc:// interval=1h", ("critical", "the server does not implement grpc.health.v1"))
@@ -61,7 +61,7 @@ def test_tls_skip_verify_is_honoured_over_http(server, tmp_path):
         grpc = {"GRPC": f"127.0.0.1:{t.port}", "GRPCUseTLS": True, "Interval": "1h", "Timeout": "20s"}
         assert register(s, "web", ID="a", Address="10.0.0.1", Check={**grpc, "TLSSkipVerify": True}) == 200
         assert register(s, "web", ID="b", Address="10.0.0.2", Check={**grpc, "TLSSkipVerify": False}) == 200
-        wait_until(lambda: "starting" not in (state(s, "web", "a"), state(s, "web", "b")), what="both results")
+        wait_until(lambda: "starting" not in (state(s, "web", "a"), state(s, "web", "b")), what="both checks have run")
         assert s.ask("web.service.local") == ["10.0.0.1"]
 
 
@@ -75,7 +75,7 @@ def test_tls(server, tmp_path):
         probed(s, t.port, "grpcs:// interval=1h insecure=yes", ("passing", "SERVING"), "b")
 
 
-def test_a_service_file_in_the_words_of_consul(server, tmp_path):
+def test_grpc_check_in_a_consul_service_file(server, tmp_path):
     with HealthTarget({"shop.Cart": SERVING}) as t:
         (tmp_path / "shop.json").write_text(
             '{"service": {"name": "shop", "address": "127.0.0.1", "port": %d,'

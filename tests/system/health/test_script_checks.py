@@ -29,7 +29,7 @@ def register(s, *checks, id="a", more=()):
 
 
 def wait_state(s, wanted, deadline=TIMEOUT_S):
-    wait_until(lambda: state(s, "web", "a") == wanted, deadline, f"it is {wanted}")
+    wait_until(lambda: state(s, "web", "a") == wanted, deadline, f"the instance is {wanted}")
 
 
 def read(s, name):
@@ -90,7 +90,7 @@ def test_only_configured_names_run(server):
     assert check(s, "web", "a") == ("critical", "there is no [script other] in the configuration")
 
 
-def test_reload_brings_a_script(server):
+def test_reload_adds_a_script(server):
     s = script_server(server, {"probe": "exit 0"})
     register(s, "script:later interval=200ms rise=1")
     wait_state(s, "critical")
@@ -100,14 +100,14 @@ def test_reload_brings_a_script(server):
     wait_state(s, "passing")
 
 
-def test_timeout_kills_all_of_it(server):
+def test_timeout_kills_the_process_group(server):
     s = script_server(server, {"probe": ""})
     write_script(s, "probe", f"sleep 600 & echo $! $$ >> {s.path('pids')}; wait")
     register(s, "script:probe interval=1s timeout=300ms")
-    pids = wait_until(lambda: read(s, "pids").split(), what="a script has begun before its time was over")
+    pids = wait_until(lambda: read(s, "pids").split(), what="a script starts before its timeout")
     wait_state(s, "critical")
     assert check(s, "web", "a") == ("critical", "timeout after 300ms")
-    wait_until(lambda: not any(map(is_alive, pids)), what="script and its child are gone")
+    wait_until(lambda: not any(map(is_alive, pids)), what="the script and its child exit")
 
 
 def test_no_zombies(server):
@@ -115,7 +115,7 @@ def test_no_zombies(server):
     register(s, "script:probe interval=100ms", "script:slow interval=100ms timeout=100ms")
     wait_until(lambda: instance(s, "web", "a")["checks"][1]["status"] == "critical")
     s.call("DEREGISTER", "web", "a")
-    wait_until(lambda: children(s.pid) == [], what="no child is left, dead or alive")
+    wait_until(lambda: children(s.pid) == [], what="all children are reaped")
 
 
 def running_script(server):
@@ -127,19 +127,19 @@ def running_script(server):
     return s, pid
 
 
-def test_end_of_the_server_ends_scripts(server):
+def test_shutdown_kills_scripts(server):
     s, pid = running_script(server)
     s.stop()
     assert not is_alive(pid)
 
 
-def test_crash_of_the_server_ends_scripts(server):
+def test_server_crash_kills_scripts(server):
     s, pid = running_script(server)
     s.kill()
-    wait_until(lambda: not is_alive(pid), what="the kernel killed it with its server")
+    wait_until(lambda: not is_alive(pid), what="the script is killed with the server")
 
 
-def test_deregistering_while_it_runs(server):
+def test_deregistration_during_a_running_script(server):
     s, pid = running_script(server)
     s.call("DEREGISTER", "web", "a")
     os.kill(int(pid), signal.SIGTERM)

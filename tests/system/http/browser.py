@@ -49,7 +49,7 @@ class Browser:
                 "browserName": "chrome", "goog:chromeOptions": options,
                 "goog:loggingPrefs": {"browser": "ALL"}}}})["sessionId"]
             self.resize(*self.size)
-            self.look(self.is_dark)
+            self.set_theme(self.is_dark)
         except BaseException:
             self.__exit__()
             raise
@@ -81,7 +81,7 @@ class Browser:
         self._devtools("Emulation.setDeviceMetricsOverride", width=width, height=height, deviceScaleFactor=2
                        if is_phone else 1, mobile=is_phone)
 
-    def look(self, is_dark):
+    def set_theme(self, is_dark):
         self._devtools("Emulation.setEmulatedMedia",
                        features=[{"name": "prefers-color-scheme", "value": "dark" if is_dark else "light"}])
 

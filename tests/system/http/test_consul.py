@@ -71,7 +71,7 @@ def differences(want, got, path, place=""):
             if key not in got or key not in want:
                 if not differences(None, 0, path, inner):
                     continue
-                out.append(f"{inner}: {'missing' if key not in got else 'Consul has none'}")
+                out.append(f"{inner}: {'missing' if key not in got else 'not sent by Consul'}")
             else:
                 out += differences(want[key], got[key], path, inner)
     elif isinstance(want, list):
@@ -93,7 +93,7 @@ def ask(connection, method, target, body=None):
     return reply.status, {k.lower(): v for k, v in reply.getheaders()}, reply.read().decode()
 
 
-def test_the_recording_is_read():
+def test_recording_is_read():
     found = exchanges()
     assert len(found) > 45
     assert found[0][:2] == ("PUT", "/v1/agent/service/register") and '"ID":"demo-1"' in found[0][2] \
@@ -118,7 +118,7 @@ def test_each_reply_has_consuls_status_headers_keys_and_types(server):
         found = [] if got_status == status else [f"status {got_status}, not {status}: {got}"]
         missing = headers.keys() - got_headers.keys() - TRANSFER
         extra = got_headers.keys() - headers.keys() - TRANSFER
-        found += [f"header {h} is missing" for h in missing] + [f"header {h}: Consul has none" for h in extra
+        found += [f"header {h} is missing" for h in missing] + [f"header {h}: not sent by Consul" for h in extra
                                                                 if (path, f"header {h}") not in DIFFERENCES]
         if got_status == status == 200 and want and "index=" not in target \
                 and headers.get("content-type") == "application/json":

@@ -16,7 +16,7 @@ from tools import Tool
 from waiting import TIMEOUT_S, wait_until
 
 
-def test_metrics_count_what_happens(server):
+def test_metrics_count_queries_and_registrations(server):
     s = server()
     s.call("REGISTER", "web", "10.0.0.5", 80, "ID", "a")
     s.call("REGISTER", "db", "10.0.0.6", 5432, "ID", "b", "CHECK", "ttl 1h")
@@ -44,7 +44,7 @@ def test_metrics_count_what_happens(server):
     assert not any(name.startswith("rollcall_cluster") for name in found)
 
 
-def test_ready_while_the_answers_are_current(server):
+def test_healthz_and_readyz_succeed(server):
     s = server()
     assert ask(s, "GET", "/healthz")[::2] == (200, "ok\n")
     assert ask(s, "GET", "/readyz")[::2] == (200, "ready\n")
@@ -133,14 +133,14 @@ def test_envoy_discovers_endpoints(server):
     s.call("REPORT", "web", "b", "CRITICAL")
     status, reply = discover(s, ["web", "nobody"])
     assert status == 200 and reply["type_url"].endswith("v3.ClusterLoadAssignment")
-    web, nobody = reply["resources"]
+    web, unknown = reply["resources"]
     assert web["@type"] == reply["type_url"] and web["cluster_name"] == "web"
     assert [(e["priority"],
              [(i["endpoint"]["address"]["socket_address"], i["health_status"], i["load_balancing_weight"])
               for i in e["lb_endpoints"]]) for e in web["endpoints"]] == [
         (0, [({"address": "10.0.0.5", "port_value": 80}, "HEALTHY", 3)]),
         (1, [({"address": "10.0.0.6", "port_value": 80}, "UNHEALTHY", 1)])]
-    assert (nobody["cluster_name"], nobody["endpoints"]) == ("nobody", [])
+    assert (unknown["cluster_name"], unknown["endpoints"]) == ("nobody", [])
     assert discover(s, ["web", "nobody"], reply["version_info"])[0] == 304
     assert discover(s, ["web"], reply["version_info"])[0] == 200  # a different set of resources
     s.call("DRAIN", "web", "a")
@@ -150,7 +150,7 @@ def test_envoy_discovers_endpoints(server):
     assert discover(s, [])[0] == 400 and ask(s, "POST", "/v3/discovery:endpoints", "{")[0] == 400
 
 
-def test_a_query_over_http_is_answered_as_in_dns(server):
+def test_query_over_http_is_answered_as_in_dns(server):
     s = server(options={"dns.on_empty": "nodata"})
     s.call("REGISTER", "my_web", "10.0.0.5", 80, "ID", "a", "TAG", "v1", "CHECK", "ttl 1h")
 
@@ -172,14 +172,14 @@ def test_a_query_over_http_is_answered_as_in_dns(server):
     assert ask(s, "GET", "/v1/query?name=a&type=B")[0] == 400 and ask(s, "GET", "/v1/query?name=a..b")[0] == 400
 
 
-def test_the_dashboard_asks_for_what_there_is(server):
+def test_dashboard_uses_only_existing_metrics(server):
     with open(source_path("contrib/grafana.json"), encoding="utf-8") as f:
         text = f.read()
     json.loads(text)
-    asked = set(re.findall(r"\b((?:rollcall|process)_\w+)", text))
-    told = set(re.findall(r"# HELP (\w+)", ask(server(), "GET", "/metrics")[2]))
-    told |= {"rollcall_loop_iteration_duration_seconds_bucket", "rollcall_cluster_staleness_seconds"}
-    assert len(asked) > 20 and asked <= told, asked - told
+    used = set(re.findall(r"\b((?:rollcall|process)_\w+)", text))
+    exported = set(re.findall(r"# HELP (\w+)", ask(server(), "GET", "/metrics")[2]))
+    exported |= {"rollcall_loop_iteration_duration_seconds_bucket", "rollcall_cluster_staleness_seconds"}
+    assert len(used) > 20 and used <= exported, used - exported
 
 
 @pytest.mark.parametrize("mode", ["standalone", "cluster"])

@@ -9,7 +9,7 @@ from memory import MEASURED, resident_kb, scaled_kb
 from waiting import TIMEOUT_S, sometimes, wait_until
 
 
-def test_a_stream_begins_with_what_is_there(server):
+def test_stream_starts_with_a_snapshot(server):
     s = server()
     s.call("REGISTER", "web", "10.0.0.5", 80, "ID", "a")
     s.call("REGISTER", "db", "10.0.0.6", 5432, "ID", "b")
@@ -28,7 +28,7 @@ def test_a_stream_begins_with_what_is_there(server):
     assert brief(stream.next()) == ("change", "web", "c", "passing", "none")
 
 
-def test_a_stream_goes_on_where_it_was(server):
+def test_stream_resumes_from_a_revision(server):
     s = server(options={"registry.history": 16})
     stream = EventStream(s)
     stream.until_live()
@@ -48,7 +48,7 @@ def test_a_stream_goes_on_where_it_was(server):
     assert EventStream(s, last_event_id=2 ** 63 - 1).until_live()[0] == "reset"  # an ID from another server run
 
 
-def test_a_stream_of_one_service_sleeps_while_others_change(server):
+def test_filtered_stream_ignores_other_services(server):
     s = server()
     stream = EventStream(s, "?service=My-Web")
     assert stream.until_live() == ["reset"]
@@ -60,7 +60,7 @@ def test_a_stream_of_one_service_sleeps_while_others_change(server):
     assert ask(s, "GET", "/v1/events?service=a.b")[0] == 400
 
 
-def test_a_stream_tells_of_the_end_of_a_guard(server):
+def test_stream_reports_protection_mode(server):
     s = server(options={"dns.protect_threshold": 60, "dns.protect_time": "2s"})
     for i in ("a", "b"):
         s.call("REGISTER", "web", "10.0.0.5", 80, "ID", i, "CHECK", "ttl 1h")
@@ -78,7 +78,7 @@ def test_a_stream_tells_of_the_end_of_a_guard(server):
     assert brief(streams[2].next()) == ("change", "db", "d", "none", "passing")
 
 
-def test_a_stream_tells_what_its_token_may_read(server, tmp_path):
+def test_stream_is_filtered_by_token_permissions(server, tmp_path):
     tokens = tmp_path / "tokens"
     tokens.write_text(TOKENS)
     tokens.chmod(0o600)
@@ -94,7 +94,7 @@ def test_a_stream_tells_what_its_token_may_read(server, tmp_path):
     assert len(EventStream(s, token="operator-1234").until_live()) == 3
 
 
-def test_thousands_of_streams_cost_nothing_while_nothing_changes(server):
+def test_idle_streams_use_little_memory_and_cpu(server):
     n = 2000
     s = server(options={"http.clients": n + 10, "http.clients_per_address": n + 10}, env=MEASURED)
     host, port = s.http.rsplit(":", 1)

@@ -114,7 +114,7 @@ def test_curl_registers_from_a_file_and_over_a_unix_socket(server, tmp_path):
 @pytest.fixture(scope="module")
 def node_modules(tmp_path_factory):
     if shutil.which("npm") is None:
-        pytest.skip("there is no npm")
+        pytest.skip("npm is not installed")
     folder = tmp_path_factory.mktemp("npm")
     done = subprocess.run(["npm", "install", "--silent", "--no-audit", "--no-fund", "--prefix", str(folder),
                            "consul@2.0.1", "@creditkarma/consul-client@1.0.0"],
@@ -124,7 +124,7 @@ def node_modules(tmp_path_factory):
     return folder / "node_modules"
 
 
-@pytest.mark.about_others
+@pytest.mark.third_party
 def test_npm_consul_registers_and_watches(server, node_modules):
     s = server()
     host, port = s.http.rsplit(":", 1)
@@ -149,7 +149,7 @@ const consul = new Consul({{host: "{host}", port: {port}}});
     assert (done.stdout, done.stderr) == ("[1,0]\n", "")
 
 
-@pytest.mark.about_others
+@pytest.mark.third_party
 def test_npm_consul_client_follows_an_address(server, node_modules):
     s = server()
     script = f"""

@@ -32,7 +32,7 @@ def test_each_node_is_an_agent_of_one_catalog(cluster):
     assert found(c[0], "consistent") == [("n0", "10.0.0.1")]
 
 
-def test_each_agent_has_ids_of_its_own(cluster):
+def test_service_ids_are_scoped_to_the_agent(cluster):
     """Spring clients use the same ID, NAME-PORT, on every host."""
     c = cluster(nodes=2)
     for _ in range(2):
@@ -47,7 +47,7 @@ def test_each_agent_has_ids_of_its_own(cluster):
     assert found(c[1], "consistent") == [("n1", "10.0.0.2")]
 
 
-def test_two_agents_that_take_one_id_at_the_same_time(cluster):
+def test_two_agents_register_the_same_id_concurrently(cluster):
     """Each node chooses the registry ID before it has seen the other's registration."""
     c = cluster(nodes=2)
     with concurrent.futures.ThreadPoolExecutor(2) as pool:
@@ -58,7 +58,7 @@ def test_two_agents_that_take_one_id_at_the_same_time(cluster):
         assert set(found(node, "consistent")) == both
 
 
-def test_a_change_at_one_node_wakes_who_waits_at_another(cluster):
+def test_change_wakes_a_blocking_query_on_another_node(cluster):
     c = cluster(nodes=2)
     register(c[0], Name="web", ID="w", Address="10.0.0.1", Check={"TTL": "1h"})
     index = ask(c[1], "GET", "/v1/health/service/web?consistent")[1]["x-consul-index"]
@@ -69,7 +69,7 @@ def test_a_change_at_one_node_wakes_who_waits_at_another(cluster):
         assert waiting.result(timeout=TIMEOUT_S) == [("n0", "10.0.0.1")]
 
 
-def test_a_heartbeat_at_another_node_reaches_the_owner(cluster):
+def test_heartbeat_at_another_node_reaches_the_owner(cluster):
     c = cluster(nodes=2)
     register(c[0], Name="web", ID="host:web:80", Address="10.0.0.1", Check={"TTL": "1h"})
     assert found(c[1], "consistent&passing") == []
@@ -78,7 +78,7 @@ def test_a_heartbeat_at_another_node_reaches_the_owner(cluster):
     wait_until(lambda: found(c[1], "passing") == [("n0", "10.0.0.1")])
 
 
-def test_a_node_with_a_stale_view_is_not_ready(cluster):
+def test_node_with_a_stale_view_is_not_ready(cluster):
     c = cluster(nodes=2, options={"etcd.stale_after": "3s"})
     stream = EventStream(c[1])
     stream.until_live()

@@ -21,7 +21,7 @@ def connect(s):
 
 # ── tokens ──
 
-def test_a_token_may_do_what_its_line_says(server, tmp_path):
+def test_token_permissions_are_enforced(server, tmp_path):
     path = tmp_path / "tokens"
     path.write_text(TOKENS)
     path.chmod(0o600)
@@ -41,7 +41,7 @@ def test_a_token_may_do_what_its_line_says(server, tmp_path):
     assert ask(s, "GET", "/v1/agent/service/db")[0] == 403
 
 
-def test_a_reload_takes_a_token_away_from_who_waits(server, tmp_path):
+def test_reload_revokes_the_token_of_a_blocking_query(server, tmp_path):
     path = tmp_path / "tokens"
     path.write_text(TOKENS)
     path.chmod(0o600)
@@ -60,7 +60,7 @@ def test_a_reload_takes_a_token_away_from_who_waits(server, tmp_path):
     assert ask(s, "GET", "/v1/health/service/db", token="deploy-99999")[0] == 200
 
 
-def test_an_address_beyond_the_loopback_needs_tokens(server):
+def test_non_loopback_address_requires_tokens(server):
     done = subprocess.run([os.environ["ROLLCALLD"], "--dev", "--http", "0.0.0.0:0", "-t"], capture_output=True,
                           text=True, timeout=TIMEOUT_S)
     assert done.returncode != 0 and "set tokens, or insecure = yes" in done.stderr
@@ -122,7 +122,7 @@ def test_keepalive_pipelining_and_head(server):
     assert reply.count(b"HTTP/1.1 200 OK") == 51 and reply.endswith(b"\r\n\r\n") and b'"Checks"' not in reply
 
 
-def test_what_is_too_large_or_malformed(server):
+def test_oversized_and_malformed_requests(server):
     s = server(options={"http.body_max": "1k"})
     assert ask(s, "PUT", "/v1/agent/service/register", "x" * 2000)[0] == 413
     assert ask(s, "PUT", "/v1/agent/service/register", iter([b"x" * 600] * 4),
@@ -134,7 +134,7 @@ def test_what_is_too_large_or_malformed(server):
     assert ask(s, "GET", "/v1/status/leader")[0] == 200
 
 
-def test_what_a_proxy_may_read_in_another_way_is_refused(server):
+def test_request_smuggling_is_rejected(server):
     """Ambiguous framing could hide a second request from a proxy."""
     s = server()
     put = b"PUT /v1/agent/service/register HTTP/1.1\r\n"
@@ -153,7 +153,7 @@ def test_what_a_proxy_may_read_in_another_way_is_refused(server):
         assert reply.startswith(b"HTTP/1.1 400 ") and reply.count(b"HTTP/1.1 ") == 1, reply
 
 
-def test_scripts_cannot_be_sent(server):
+def test_script_checks_are_rejected(server):
     s = server()
     status, _, text = ask(s, "PUT", "/v1/agent/service/register", json.dumps(
         {"Name": "web", "Port": 80, "Check": {"Args": ["/bin/sh", "-c", "id"], "Interval": "10s"}}))
@@ -161,17 +161,17 @@ def test_scripts_cannot_be_sent(server):
     assert ask(s, "GET", "/v1/agent/services")[2] == "{}"
 
 
-def test_a_page_of_another_site_changes_nothing(server):
+def test_cross_site_writes_are_rejected(server):
     s = server()
     register(s, "web")
-    foreign = {"Sec-Fetch-Site": "cross-site"}
-    assert ask(s, "GET", "/v1/agent/service/deregister/web", headers=foreign)[0] == 403
-    assert ask(s, "GET", "/v1/agent/services", headers=foreign)[0] == 200
+    cross_site = {"Sec-Fetch-Site": "cross-site"}
+    assert ask(s, "GET", "/v1/agent/service/deregister/web", headers=cross_site)[0] == 403
+    assert ask(s, "GET", "/v1/agent/services", headers=cross_site)[0] == 200
     assert ask(s, "GET", "/v1/agent/service/deregister/web")[0] == 200  # Consul's clients before 1.0
     assert ask(s, "GET", "/v1/agent/services")[2] == "{}"
 
 
-def test_a_browser_is_told_where_a_page_is_from(server, tmp_path):
+def test_browser_writes_require_a_trusted_origin(server, tmp_path):
     """Covers request forgery through an image URL, and DNS rebinding."""
     s = server()
     register(s, "web")
@@ -192,7 +192,7 @@ def test_a_browser_is_told_where_a_page_is_from(server, tmp_path):
                headers={**browser, "Origin": "http://rollcall.example.com:8500"})[0] == 200
 
 
-def test_a_name_that_a_stranger_may_own_reads_nothing(server, tmp_path):
+def test_untrusted_host_header_is_rejected(server, tmp_path):
     """After DNS rebinding, a browser treats this server as the origin of a page from evil.example."""
     s = server(options={"http.allowed_hosts": "example.com", "server.id": "node1.prod.example.net"})
     port = s.http.rsplit(":", 1)[1]
@@ -224,7 +224,7 @@ def test_a_name_that_a_stranger_may_own_reads_nothing(server, tmp_path):
 
 # ── connections ──
 
-def test_who_sends_no_whole_request_is_cut(server):
+def test_incomplete_request_times_out(server):
     s = server(options={"http.idle": "1s"})
     with connect(s) as slow:
         slow.sendall(b"GET /v1/status/leader HTTP/1.1\r\nHost: x\r\n")
@@ -244,7 +244,7 @@ def test_who_sends_no_whole_request_is_cut(server):
     wait_until(lambda: count(s, "http_connections") == 0)
 
 
-def test_too_many_connections_of_one_address(server):
+def test_connection_limit_per_address(server):
     s = server(options={"http.clients_per_address": 5})
     held = [connect(s) for _ in range(5)]
     wait_until(lambda: count(s, "http_connections") == 5)
@@ -257,7 +257,7 @@ def test_too_many_connections_of_one_address(server):
         c.close()
 
 
-def test_many_large_bodies_do_not_take_all_memory(server):
+def test_request_body_memory_is_bounded(server):
     s = server(options={"http.body_max": "4m"})
     large = b"PUT /v1/agent/service/register HTTP/1.1\r\nHost: x\r\nContent-Length: 3000001\r\n\r\n" + 3000000 * b" "
     held = [connect(s) for _ in range(12)]
@@ -273,7 +273,7 @@ def test_many_large_bodies_do_not_take_all_memory(server):
     assert ask(s, "PUT", "/v1/agent/service/register", 3000000 * " " + '{"Name": "web", "Port": 81}')[0] == 200
 
 
-def test_many_large_replies_do_not_take_all_memory(server):
+def test_response_memory_is_bounded(server):
     s = server()
     pipe = s.redis().pipeline(transaction=False)
     for i in range(5000):
@@ -292,7 +292,7 @@ def test_many_large_replies_do_not_take_all_memory(server):
     wait_until(lambda: ask(s, "GET", "/v1/health/service/web")[0] == 200)
 
 
-def test_who_goes_within_a_request_is_forgotten(server):
+def test_disconnect_during_a_request_frees_the_connection(server):
     s = server()
     for _ in range(100):
         with connect(s) as c:
@@ -301,7 +301,7 @@ def test_who_goes_within_a_request_is_forgotten(server):
     assert count(s, "http_timeouts") == 0
 
 
-def test_who_goes_while_waiting_is_forgotten(server):
+def test_disconnect_during_a_blocking_query_frees_the_connection(server):
     s = server()
     register(s, "web")
     index = ask(s, "GET", "/v1/health/service/web")[1]["x-consul-index"]
@@ -314,7 +314,7 @@ def test_who_goes_while_waiting_is_forgotten(server):
     wait_until(lambda: count(s, "http_waiting") == 0 and count(s, "http_connections") == 0)
 
 
-def test_who_sends_nothing_more_gets_its_reply(server):
+def test_half_closed_connection_gets_its_response(server):
     s = server()
     register(s, "web")
     index = ask(s, "GET", "/v1/health/service/web")[1]["x-consul-index"]
@@ -333,7 +333,7 @@ def test_who_sends_nothing_more_gets_its_reply(server):
             assert reply.startswith(b"HTTP/1.1 200 OK") and expected in reply, request
 
 
-def test_a_change_wakes_those_of_its_service(server):
+def test_change_wakes_only_queries_for_its_service(server):
     s = server()
     for name in ("web", "api"):
         register(s, name)
@@ -350,7 +350,7 @@ def test_a_change_wakes_those_of_its_service(server):
         assert json.loads(api.result(timeout=TIMEOUT_S)[2]) == []
 
 
-def test_the_end_of_a_guard_wakes_who_waits(server):
+def test_end_of_protection_mode_wakes_blocking_queries(server):
     s = server(options={"dns.protect_threshold": 60, "dns.protect_time": "4s"})
     for i in ("a", "b"):
         register(s, "web", ID=i, Check={"TTL": "1h", "Status": "passing"})
@@ -368,7 +368,7 @@ def test_the_end_of_a_guard_wakes_who_waits(server):
         assert now["x-consul-index"] == later["x-consul-index"]
 
 
-def test_who_goes_before_a_list_begins_is_not_counted(server):
+def test_reset_before_a_listing_leaks_no_stream(server):
     s = server()
     register(s, "web")
     for _ in range(1000):
@@ -379,7 +379,7 @@ def test_who_goes_before_a_list_begins_is_not_counted(server):
     assert count(s, "http_streams") == 0
 
 
-def test_the_end_of_the_server_does_not_wait_for_those_who_wait(server):
+def test_shutdown_does_not_wait_for_blocking_queries(server):
     s = server()
     register(s, "web")
     index = ask(s, "GET", "/v1/health/service/web")[1]["x-consul-index"]
@@ -391,7 +391,7 @@ def test_the_end_of_the_server_does_not_wait_for_those_who_wait(server):
 
 # ── paths, consistency and OpenAPI ──
 
-def test_a_path_that_is_none_is_named_so(server):
+def test_unknown_path_is_404(server):
     """As in Consul, a missing KV key has an empty body, because scripts use the output of `curl -s` as the value."""
     s = server()
     for path in ("/v1/foo", "/foo"):
@@ -410,7 +410,7 @@ def test_consistent_and_stale(server):
         assert headers["x-consul-effective-consistency"] == ("consistent" if mode == "consistent" else "leader")
 
 
-def test_the_openapi_description_is_what_is_served(server):
+def test_openapi_description_matches_the_routes(server):
     s = server()
     description = json.loads(ask(s, "GET", "/v1/openapi.json")[2])
     assert description["openapi"].startswith("3.") and len(description["paths"]) >= 28

@@ -13,7 +13,7 @@ from waiting import TIMEOUT_S, sometimes
 if browser.CHROMIUM is None or browser.DRIVER is None:
     pytest.skip("apt-get install chromium chromium-driver", allow_module_level=True)
 
-pytestmark = [pytest.mark.seconds(240), pytest.mark.about_others]
+pytestmark = [pytest.mark.seconds(240), pytest.mark.third_party]
 
 PAGE_MAX = 100_000  # total size of all files, in bytes
 SHOWN_MS = 200      # maximum delay between an event and its display
@@ -48,7 +48,7 @@ def states(b):
                  "e.dataset.state]))")
 
 
-def test_an_instance_appears_turns_red_and_leaves(page):
+def test_instance_appears_turns_red_and_leaves(page):
     b = page.page
     assert b.texts("#overview h2") == ["No services are registered"]
     page.call("REGISTER", "web", "10.0.0.5", 80, "ID", "web-1", "TTL", "1m", "CHECK", "ttl 1h")
@@ -66,11 +66,11 @@ def test_an_instance_appears_turns_red_and_leaves(page):
         blue = b.run("return getComputedStyle(document.querySelector('.state')).color.match(/\\d+/g).map(Number)")
     assert red > 1.5 * green and red > 1.5 * blue
     page.call("REGISTER", "web", "10.0.0.5", 80, "ID", "web-1", "TTL", "1s", "CHECK", "ttl 1h")
-    b.wait(lambda: states(b) == {} and rows(b) == [], what="the lease ends")
+    b.wait(lambda: states(b) == {} and rows(b) == [], what="the lease expires")
     assert b.texts("#changes li")[0].split("\n")[1:] == ["web", "web-1", "expired"]
 
 
-def test_who_is_in_which_region_and_who_spills_over(server, chromium):
+def test_regions_and_spillover_are_shown(server, chromium):
     s = server(config="[region eu]\n[region us]\n")
     b = chromium
     for one, region in (("a", "eu"), ("b", "eu"), ("c", "US"), ("d", "mars"), ("e", None)):
@@ -100,13 +100,13 @@ def shown_after_ms(page, service):
     return seen_ms - happened_ms
 
 
-def test_a_change_is_seen_at_once(page):
+def test_change_is_seen_at_once(page):
     numbers = itertools.count()
     sometimes(lambda: 0 <= shown_after_ms(page, f"web-{next(numbers)}") < SHOWN_MS, 20,
-              f"it is seen within {SHOWN_MS} ms")
+              f"the change is displayed within {SHOWN_MS} ms")
 
 
-def test_the_query_box_tells_what_dig_would_and_why(page):
+def test_query_box_matches_dig_and_explains_the_response(page):
     b = page.page
     for i, status in enumerate(["PASSING", "CRITICAL"]):
         page.call("REGISTER", "web", f"10.0.0.{i}", 80, "ID", f"web-{i}", "CHECK", "ttl 1h")
@@ -122,7 +122,7 @@ def test_the_query_box_tells_what_dig_would_and_why(page):
     assert [line.split() for line in shown if "SRV\t0" in line] == [dug]
 
 
-def test_an_operator_drains_and_deregisters_with_a_token(server, chromium, tmp_path):
+def test_operator_drains_and_deregisters_with_a_token(server, chromium, tmp_path):
     tokens = tmp_path / "tokens"
     tokens.write_text("everybody - read=*\noperators 3f0e7a6c-51f3-4a0e write=*\n")
     tokens.chmod(0o600)
@@ -142,7 +142,7 @@ def test_an_operator_drains_and_deregisters_with_a_token(server, chromium, tmp_p
     assert s.call("LIST") == []
 
 
-def test_who_has_no_token_is_asked_once(server, chromium, tmp_path):
+def test_canceled_token_prompt_stays_closed(server, chromium, tmp_path):
     tokens = tmp_path / "tokens"
     tokens.write_text("operators 3f0e7a6c-51f3-4a0e write=*\n")
     tokens.chmod(0o600)
@@ -170,7 +170,7 @@ def frames_ms(b):
           frames.length < 60 ? requestAnimationFrame(next) : done(frames) }))""")
 
 
-def test_ten_thousand_services_are_a_screenful_of_rows(page):
+def test_large_list_renders_only_visible_rows(page):
     b = page.page
     pipe = page.redis().pipeline(transaction=False)
     for i in range(10_000):
@@ -179,14 +179,14 @@ def test_ten_thousand_services_are_a_screenful_of_rows(page):
     b.wait(lambda: b.texts("#totals") == ["10,000 services, 10,000 of 10,000 instances served"])
     assert len(rows(b)) < 60
     sometimes(lambda: sorted(frames_ms(b))[30] < 34,
-              what="half of the frames at least take less than two of a screen's")
+              what="the median frame time is below 34 ms")
     b.type("#find", "7777")
     b.wait(lambda: rows(b) == ["service-07777\n1/1"])
     b.type("#find", "\n")
     b.wait(lambda: list(states(b).values()) == ["passing"])
 
 
-def test_a_keyboard_is_enough(page):
+def test_keyboard_navigation(page):
     b = page.page
     for name in ("api", "db", "web"):
         page.call("REGISTER", name, "10.0.0.5", 80)
@@ -220,7 +220,7 @@ def test_axe_finds_nothing_serious(page, axe, is_dark, width):
     for i, status in enumerate(["PASSING", "WARNING", "CRITICAL"]):
         page.call("REGISTER", "web", f"10.0.0.{i}", 80, "ID", f"web-{i}", "TAG", "blue", "CHECK", "ttl 1h")
         page.call("REPORT", "web", f"web-{i}", status, "what it said")
-    b.look(is_dark)
+    b.set_theme(is_dark)
     b.resize(width, 800)
     try:
         for place in ("#/", "#/web"):
@@ -234,11 +234,11 @@ def test_axe_finds_nothing_serious(page, axe, is_dark, width):
                           "n.html)]))")
             assert [v for v in found if v[0] in ("serious", "critical")] == []
     finally:
-        b.look(True)
+        b.set_theme(True)
         b.resize(1280, 800)
 
 
-def test_a_picture_for_the_readme(page, tmp_path):
+def test_readme_screenshot(page, tmp_path):
     """Set ROLLCALL_PICTURE=docs/page.png to update the screenshot in the README."""
     b = page.page
     others = "auth billing catalogue checkout geo-ip inventory ledger mailer orders pricing search-api sessions".split()
@@ -262,7 +262,7 @@ def test_a_picture_for_the_readme(page, tmp_path):
     assert os.path.getsize(picture) > 20_000
 
 
-def test_the_page_is_small_and_asks_nobody_else(page):
+def test_page_is_small_and_loads_no_external_resources(page):
     b = page.page
     loaded = b.run("return [location.href, ...performance.getEntriesByType('resource').map((e) => e.name)]")
     assert all(url.startswith(f"http://{page.http}/") for url in loaded)

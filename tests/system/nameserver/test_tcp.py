@@ -19,7 +19,7 @@ from waiting import TIMEOUT_S, wait_until
 NAME = "web.service.local"
 
 
-def question(name=NAME, rdtype="A"):
+def query_wire(name=NAME, rdtype="A"):
     return dns.message.make_query(name, rdtype).to_wire()
 
 
@@ -39,7 +39,7 @@ def files():
     resource.setrlimit(resource.RLIMIT_NOFILE, (soft, hard))
 
 
-def test_a_thousand_pipelined_questions(server):
+def test_thousand_pipelined_queries(server):
     s = server()
     s.call("REGISTER", "web", "10.0.0.1", 80)
     messages = [dns.message.make_query(NAME, "A") for _ in range(1000)]
@@ -49,18 +49,18 @@ def test_a_thousand_pipelined_questions(server):
     assert all(m.is_response(a) and len(a.answer) == 1 for m, a in zip(messages, answers))
 
 
-def test_questions_then_fin_are_answered(server):
+def test_queries_before_fin_are_answered(server):
     s = server()
     s.call("REGISTER", "web", "10.0.0.1", 80)
     with s.dns.tcp() as tcp:
-        tcp.send(question())
-        tcp.send(question())
+        tcp.send(query_wire())
+        tcp.send(query_wire())
         tcp.socket.shutdown(socket.SHUT_WR)
         assert tcp.receive() is not None and tcp.receive() is not None
         assert tcp.receive() is None
 
 
-def test_an_idle_connection_is_closed_after_tcp_idle(server):
+def test_idle_connection_is_closed_after_tcp_idle(server):
     s = server(options={"dns.tcp_idle": "400ms"})
     with s.dns.tcp() as tcp:
         begin = time.monotonic()
@@ -69,7 +69,7 @@ def test_an_idle_connection_is_closed_after_tcp_idle(server):
     assert counter(s, "tcp_closed_idle") == 1
 
 
-def test_questions_keep_a_connection_and_single_bytes_do_not(server):
+def test_only_complete_queries_reset_the_idle_timeout(server):
     s = server(options={"dns.tcp_idle": "4s"})
     with s.dns.tcp() as asking, s.dns.tcp() as trickling:
         trickle = iter(struct.pack("!H", 4000) + bytes(4000))
@@ -83,21 +83,21 @@ def test_questions_keep_a_connection_and_single_bytes_do_not(server):
             time.sleep(0.05)
             return False
 
-        wait_until(is_closed, what="the one with single bytes is closed")
+        wait_until(is_closed, what="the trickling connection is closed")
         asking.query(NAME)
 
 
-def test_the_keepalive_option_tells_the_idle_time(server):
+def test_keepalive_option_reports_the_idle_timeout(server):
     s = server(options={"dns.tcp_idle": "20s"})
     q = dns.message.make_query(NAME, "A", use_edns=0, options=[dns.edns.GenericOption(11, b"")])
     with s.dns.tcp() as tcp:
         tcp.send(q.to_wire())
         answer = dns.message.from_wire(tcp.receive())
-    told = [o for o in answer.options if int(o.otype) == 11]
-    assert [o.to_wire() for o in told] == [struct.pack("!H", 200)]
+    keepalives = [o for o in answer.options if int(o.otype) == 11]
+    assert [o.to_wire() for o in keepalives] == [struct.pack("!H", 200)]
 
 
-def test_one_address_cannot_have_all_connections(server):
+def test_connection_limit_per_address(server):
     s = server(options={"dns.tcp_clients_per_address": 5})
     held = [s.dns.tcp() for _ in range(5)]
     for tcp in held:
@@ -106,7 +106,7 @@ def test_one_address_cannot_have_all_connections(server):
         assert one_more.is_closed()
     assert counter(s, "tcp_limited") == 1
     held.pop().socket.close()
-    wait_until(lambda: counter(s, "tcp_open") == 4, what="the closed connection is gone")
+    wait_until(lambda: counter(s, "tcp_open") == 4, what="the closed connection is released")
     with s.dns.tcp() as again:
         again.query(NAME)
     for tcp in held:
@@ -115,7 +115,7 @@ def test_one_address_cannot_have_all_connections(server):
 
 
 @pytest.mark.skipif(hosts.skip_reason() is not None or os.geteuid() != 0, reason=hosts.skip_reason() or "needs root")
-def test_a_64_of_ipv6_is_one_client(server):
+def test_ipv6_64_prefix_counts_as_one_client(server):
     """A single host can use any address in its /64."""
     with contextlib.closing(hosts.Namespace()) as host, host:
         host.run("ip", "link", "set", "lo", "up")
@@ -128,17 +128,17 @@ def test_a_64_of_ipv6_is_one_client(server):
             return socket.create_connection((s.dns.host, s.dns.port), TIMEOUT_S, source_address=(address, 0))
 
         held = [connect("2001:db8::2"), connect("2001:db8::3")]
-        wait_until(lambda: counter(s, "tcp_open") == 2, what="both are accepted")
+        wait_until(lambda: counter(s, "tcp_open") == 2, what="both connections are accepted")
         with connect("2001:db8::1") as third, connect("2001:db8:0:1::1") as other:
             assert third.recv(1) == b""
-            other.sendall(struct.pack("!H", len(question())) + question())
+            other.sendall(struct.pack("!H", len(query_wire())) + query_wire())
             assert len(other.recv(2)) > 0
         for one in held:
             one.close()
         s.stop()
 
 
-def test_the_one_idle_longest_makes_room(server):
+def test_longest_idle_connection_is_evicted(server):
     s = server(options={"dns.tcp_clients": 3})
     old, older, young = s.dns.tcp(), s.dns.tcp(), s.dns.tcp()
     for tcp in (old, older, young, old):
@@ -152,7 +152,7 @@ def test_the_one_idle_longest_makes_room(server):
     assert counter(s, "tcp_evicted") == 1
 
 
-def hold(host, port, n, addresses=50):
+def open_idle(host, port, n, addresses=50):
     """Opens n idle connections from many source addresses."""
     sockets = []
     for i in range(n):
@@ -173,41 +173,41 @@ def test_ten_thousand_idle_connections(server, files):
     s = server(options={"server.workers": 2, "dns.tcp_idle": "5m", "dns.tcp_clients": 1000,
                         "dns.tcp_clients_per_address": 1000})
     s.call("REGISTER", "web", "10.0.0.1", 80)
-    sockets = hold(s.dns.host, s.dns.port, n)
-    wait_until(lambda: counter(s, "tcp_accepted") == n, 60, "all were accepted")
+    sockets = open_idle(s.dns.host, s.dns.port, n)
+    wait_until(lambda: counter(s, "tcp_accepted") == n, 60, "all connections are accepted")
     assert counter(s, "tcp_open") <= 2000
     for _ in range(20):
         assert s.ask(NAME, tcp=True) == ["10.0.0.1"]
         assert s.ask(NAME) == ["10.0.0.1"]
     for held in sockets:
         held.close()
-    wait_until(lambda: counter(s, "tcp_open") == 0, 60, "all are gone")
+    wait_until(lambda: counter(s, "tcp_open") == 0, 60, "all connections are closed")
 
 
-def test_without_descriptors_the_oldest_make_room(server, files):
+def test_descriptor_exhaustion_evicts_old_connections(server, files):
     s = server(options={"dns.tcp_clients": 1000, "dns.tcp_clients_per_address": 1000})
     s.call("REGISTER", "web", "10.0.0.1", 80)
     resource.prlimit(s.pid, resource.RLIMIT_NOFILE, (64, 64))
-    sockets = hold(s.dns.host, s.dns.port, 300)
-    wait_until(lambda: counter(s, "tcp_accepted") >= 300, what="all were accepted")
+    sockets = open_idle(s.dns.host, s.dns.port, 300)
+    wait_until(lambda: counter(s, "tcp_accepted") >= 300, what="all connections are accepted")
     assert counter(s, "tcp_accept_errors") > 0 and counter(s, "tcp_open") < 64
     assert s.ask(NAME, tcp=True) == ["10.0.0.1"]
     for held in sockets:
         held.close()
 
 
-def test_a_flood_of_connections_that_reset(server):
+def test_flood_of_connections_that_reset(server):
     s = server()
     s.call("REGISTER", "web", "10.0.0.1", 80)
     for _ in range(500):
         with socket.create_connection(split_address(s.ready["dns"][0]), TIMEOUT_S) as c:
             c.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
-            c.sendall(b"\x00\x1d" + question()[:7])
-    wait_until(lambda: counter(s, "tcp_open") == 0, what="all are gone")
+            c.sendall(b"\x00\x1d" + query_wire()[:7])
+    wait_until(lambda: counter(s, "tcp_open") == 0, what="all connections are closed")
     assert s.ask(NAME, tcp=True) == ["10.0.0.1"]
 
 
-def test_refused_clients_are_told_on_tcp(server):
+def test_denied_client_is_refused_over_tcp(server):
     s = server(options={"dns.allow": "192.0.2.0/24"})
     with s.dns.tcp() as tcp:
         assert tcp.query(NAME, use_edns=0).rcode() == dns.rcode.REFUSED

@@ -31,20 +31,20 @@ def burst(s, sockets, query):
     return tcp
 
 
-def hear(client, ids, query):
+def receive(client, ids, query):
     """Receives all responses for one client, retrying queries that were dropped on a busy machine."""
-    missing, patience = set(ids), TIMEOUT_S  # one attempt per second
+    missing, attempts = set(ids), TIMEOUT_S  # one attempt per second
     while missing:
         try:
             missing.discard(struct.unpack("!H", client.recv(4096)[:2])[0])
         except TimeoutError:
-            patience -= 1
-            assert patience > 0, f"{len(missing)} questions are not answered"
+            attempts -= 1
+            assert attempts > 0, f"{len(missing)} queries got no response"
             for i in missing:
                 client.send(struct.pack("!H", i) + query[2:])
 
 
-def test_a_burst_is_answered_and_over(server):
+def test_burst_is_answered_and_the_worker_goes_idle(server):
     s = server(options={"server.workers": 1, "server.log_level": "warn"})
     s.call("REGISTER", "web", "10.0.0.1", 80)
     assert s.ask("web.service.local") == ["10.0.0.1"]  # warm the cache, as deferred queries are limited
@@ -57,7 +57,7 @@ def test_a_burst_is_answered_and_over(server):
     for _ in range(20):
         tcp = burst(s, sockets, query)
         for i, client in enumerate(sockets):
-            hear(client, range(i * EACH, (i + 1) * EACH), query)
+            receive(client, range(i * EACH, (i + 1) * EACH), query)
         assert dns.message.from_wire(tcp.recv(4096)[2:]).answer
         tcp.close()
     for client in sockets:
@@ -71,5 +71,5 @@ def test_a_burst_is_answered_and_over(server):
             return False
         return True
 
-    wait_until(sleeps, what="the worker sleeps")
+    wait_until(sleeps, what="the worker is idle")
     assert s.ask("web.service.local") == ["10.0.0.1"]

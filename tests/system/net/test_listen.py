@@ -33,13 +33,13 @@ def test_both_families_both_transports_two_workers(server):
         ask_all(address, "web.service.local")
 
 
-def test_no_router_may_cut_an_answer(server):
+def test_responses_set_the_dont_fragment_bit(server):
     s = server(dns="127.0.0.1:0")
     client, port = DnsClient(s.ready["dns"][0]), split_address(s.ready["dns"][0])[1]
     try:
         wire = socket.socket(socket.AF_PACKET, socket.SOCK_DGRAM, socket.htons(0x0800))
     except PermissionError:
-        pytest.skip("only root sees packets")
+        pytest.skip("packet capture requires root")
 
     def fragment_bits():
         client.ask("web.service.local")
@@ -66,8 +66,8 @@ def test_workers_are_pinned_and_others_are_not(server):
     usable = sorted(os.sched_getaffinity(0))
     for chosen in (usable[-1:], usable[1::-1]):
         s = server(options={"server.workers": 0, "server.cpu_affinity": ",".join(map(str, chosen))})
-        places = list(threads(s.pid).values())
-        assert sorted(min(p) for p in places if len(p) == 1) == sorted(chosen)
+        affinity = list(threads(s.pid).values())
+        assert sorted(min(p) for p in affinity if len(p) == 1) == sorted(chosen)
         assert os.sched_getaffinity(s.pid) == set(usable)
         info = s.call("INFO", "server")
         assert (info["workers"], str(info["worker_cpus"])) == (len(chosen), ",".join(map(str, chosen)))
@@ -79,16 +79,16 @@ def test_more_workers_than_processors_share_them(server):
     cpu = min(os.sched_getaffinity(0))
     s = server(options={"server.workers": 3, "server.cpu_affinity": cpu})
     assert s.call("INFO", "server")["worker_cpus"] == f"{cpu},{cpu},{cpu}"
-    assert sum(places == {cpu} for places in threads(s.pid).values()) >= 3
+    assert sum(affinity == {cpu} for affinity in threads(s.pid).values()) >= 3
 
 
-def test_without_the_option_nobody_is_pinned(server):
+def test_threads_are_not_pinned_by_default(server):
     s = server(options={"server.workers": 2})
-    assert all(places == os.sched_getaffinity(0) for places in threads(s.pid).values())
+    assert all(affinity == os.sched_getaffinity(0) for affinity in threads(s.pid).values())
     assert s.call("INFO", "server")["worker_cpus"] == ""
 
 
-def test_a_processor_that_is_not_there(server):
+def test_unavailable_cpu_is_rejected(server):
     missing = max(os.sched_getaffinity(0)) + 1
     for args in (["-t"], []):
         result = run_rollcalld("--dev", "--dns", "127.0.0.1:0", "-o", f"server.cpu_affinity={missing}", *args)
@@ -107,7 +107,7 @@ def test_thirty_addresses(server):
 
 @pytest.mark.parametrize("wildcard, asked, family", [("0.0.0.0", "127.0.0.77", socket.AF_INET),
                                                      ("[::]", "::1", socket.AF_INET6)])
-def test_a_wildcard_answers_from_the_address_that_was_asked(server, wildcard, asked, family):
+def test_wildcard_responds_from_the_queried_address(server, wildcard, asked, family):
     s = server(dns=f"{wildcard}:0")
     s.call("REGISTER", "web", "10.0.0.1", 80)
     port = split_address(s.ready["dns"][0])[1]
@@ -115,19 +115,19 @@ def test_a_wildcard_answers_from_the_address_that_was_asked(server, wildcard, as
     assert client.ask("web.service.local") == ["10.0.0.1"]  # the connected socket drops other sources
 
 
-def test_the_name_server_is_at_each_address_once(server):
+def test_ns_addresses_are_deduplicated(server):
     s = server(dns="127.0.0.1:0,127.0.0.2:0,127.0.0.1:0")
     assert sorted(s.dns.dig("ns.service.local", "A", "+short").split()) == ["127.0.0.1", "127.0.0.2"]
 
 
-def test_a_wildcard_is_no_address_of_a_name_server(server):
+def test_wildcard_is_not_used_as_an_ns_address(server):
     s = server(dns="0.0.0.0:0")
     assert "ns.service.local." in s.wait_log("ns_without_address")[0]
     s = server(dns="0.0.0.0:0", files={"zone": "ns A 127.0.0.1\n"}, options={"dns.zone_file": "{folder}/zone"})
     assert "ns_without_address" not in s.log()
 
 
-def test_v6_wildcard_leaves_v4_alone(server):
+def test_ipv6_wildcard_does_not_bind_ipv4(server):
     s = server(dns="[::]:0")
     port = split_address(s.ready["dns"][0])[1]
     with pytest.raises(ConnectionRefusedError):
@@ -135,7 +135,7 @@ def test_v6_wildcard_leaves_v4_alone(server):
 
 
 @pytest.mark.parametrize("option", ["dns.listen", "registry.listen"])
-def test_a_second_server_on_the_port_is_refused(server, option):
+def test_second_server_on_the_port_is_refused(server, option):
     s = server(options={"server.workers": 2})
     taken = s.ready["dns" if option == "dns.listen" else "registry"][0]
     other = {"dns.listen": "127.0.0.1:0", "registry.listen": "127.0.0.1:0", option: taken}
@@ -146,13 +146,13 @@ def test_a_second_server_on_the_port_is_refused(server, option):
     assert s.ask("web.service.local") == ["10.0.0.1"]
 
 
-def test_an_address_of_another_machine(server):
+def test_non_local_address_fails(server):
     done = run_rollcalld("--dev", "--dns", "192.0.2.1:0", "--registry", "127.0.0.1:0")
     assert done.returncode == 1
     assert "cannot listen on 192.0.2.1:0/udp" in done.stderr and "no such address" in done.stderr
 
 
-def test_a_dead_unix_socket_is_replaced_and_a_living_one_is_not(server):
+def test_only_a_stale_unix_socket_is_replaced(server):
     s = server()
     assert s.redis_unix().ping()
     done = run_rollcalld("--dev", "--dns", "127.0.0.1:0", "--registry", f"unix:{s.unix_path}")
@@ -168,7 +168,7 @@ def test_a_dead_unix_socket_is_replaced_and_a_living_one_is_not(server):
     assert not os.path.exists(s.unix_path)
 
 
-def test_the_missing_folder_of_a_unix_socket_is_made_and_removed(server, tmp_path):
+def test_socket_directory_is_created_and_removed(server, tmp_path):
     folder = tmp_path / "run"
     old = os.umask(0o077)
     try:
@@ -182,25 +182,25 @@ def test_the_missing_folder_of_a_unix_socket_is_made_and_removed(server, tmp_pat
     assert not folder.exists()
 
 
-def test_a_folder_that_was_there_stays(server, tmp_path):
+def test_existing_socket_directory_is_kept(server, tmp_path):
     server(registry=f"127.0.0.1:0,unix:{tmp_path}/a.sock").stop()
     assert os.listdir(tmp_path) == []
 
 
-def test_only_one_folder_is_made(tmp_path):
+def test_parent_directories_are_not_created(tmp_path):
     done = run_rollcalld("--dev", "--dns", "127.0.0.1:0", "--registry", f"unix:{tmp_path}/a/b/c.sock")
     assert done.returncode == 1 and "its directory does not exist and could not be created" in done.stderr
     assert os.listdir(tmp_path) == []
 
 
-def test_a_start_that_fails_leaves_no_folder(server, tmp_path):
+def test_failed_start_removes_the_socket_directory(server, tmp_path):
     taken = server().ready["registry"][0]
     done = run_rollcalld("--dev", "--dns", "127.0.0.1:0", "--registry", f"unix:{tmp_path}/a/b.sock,{taken}")
     assert done.returncode == 1 and os.listdir(tmp_path) == []
 
 
-@pytest.mark.skipif(os.geteuid() != 0, reason="only root can become somebody else")
-def test_the_folder_belongs_to_whom_the_server_becomes(server):
+@pytest.mark.skipif(os.geteuid() != 0, reason="switching users requires root")
+def test_socket_directory_is_owned_by_the_server_user(server):
     with tempfile.TemporaryDirectory(prefix="rollcall-run-") as above:
         os.chmod(above, 0o755)  # like /run: world-readable, writable only by root
         s = server(registry=f"127.0.0.1:0,unix:{above}/run/a.sock", options={"server.user": "nobody"})
@@ -209,7 +209,7 @@ def test_the_folder_belongs_to_whom_the_server_becomes(server):
         assert os.listdir(f"{above}/run") == []  # the unprivileged user cannot remove the directory itself
 
 
-def test_a_file_is_never_replaced_by_a_unix_socket(server, tmp_path):
+def test_file_is_never_replaced_by_a_unix_socket(server, tmp_path):
     path = tmp_path / "precious"
     path.write_text("mine")
     done = run_rollcalld("--dev", "--dns", "127.0.0.1:0", "--registry", f"unix:{path}")
@@ -222,8 +222,8 @@ def status_of(pid):
         return dict(line.rstrip("\n").split(":\t", 1) for line in f if ":\t" in line)
 
 
-@pytest.mark.skipif(os.geteuid() != 0, reason="only root can become somebody else")
-def test_root_is_dropped_for_good(server):
+@pytest.mark.skipif(os.geteuid() != 0, reason="switching users requires root")
+def test_root_is_dropped_permanently(server):
     s = server(options={"server.user": "nobody"})
     status = status_of(s.pid)
     assert "0" not in status["Uid"].split() and "0" not in status["Gid"].split() and "0" not in status["Groups"].split()
@@ -232,20 +232,20 @@ def test_root_is_dropped_for_good(server):
     assert s.ask("web.service.local") == ["10.0.0.1"]
 
 
-@pytest.mark.skipif(os.geteuid() != 0, reason="only root can become somebody else")
-def test_without_privileges_the_hint_says_what_is_missing(server):
+@pytest.mark.skipif(os.geteuid() != 0, reason="switching users requires root")
+def test_privileged_port_error_names_the_capability(server):
     done = subprocess.run(["setpriv", "--reuid=65534", "--regid=65534", "--clear-groups", "--inh-caps=-all",
                            os.environ["ROLLCALLD"], "--dev", "--dns", "127.0.0.1:53", "--registry", "127.0.0.1:0",
                            "-o", "http.listen="],
                           capture_output=True, text=True, timeout=TIMEOUT_S, cwd="/")
     if done.returncode == 126:
-        pytest.skip("the build folder is closed to others")
+        pytest.skip("other users cannot access the build directory")
     assert done.returncode == 1
     assert "cannot listen on 127.0.0.1:53/udp: Permission denied; ports below 1024 need" in done.stderr
     assert "CAP_NET_BIND_SERVICE" in done.stderr
 
 
-def test_an_unknown_user(server):
+def test_unknown_user_is_rejected(server):
     done = run_rollcalld("--dev", "--dns", "127.0.0.1:0", "--registry", "127.0.0.1:0", "-o", "server.user=no-such-user")
     assert done.returncode == 1
     assert 'unknown user \\"no-such-user\\"' in done.stderr or 'unknown user "no-such-user"' in done.stderr

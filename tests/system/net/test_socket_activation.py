@@ -11,15 +11,15 @@ from waiting import TIMEOUT_S
 LAUNCHER = os.path.join(os.path.dirname(__file__), "with_sockets.py")
 
 
-def given(*sockets):
+def activated(*sockets):
     return {"through": [sys.executable, LAUNCHER, *sockets, "--"]}
 
 
-def test_they_are_used_and_stay(server, tmp_path):
+def test_inherited_sockets_are_used_and_preserved(server, tmp_path):
     """Also covers more workers than sockets, and an upgrade to a process without socket activation."""
     dns, http, unix = f"127.0.0.1:{free_port()}", f"127.0.0.1:{free_port()}", str(tmp_path / "x.sock")
     s = server(dns=dns, http=http, registry=f"127.0.0.1:{free_port()},unix:{unix}", options={"server.workers": 3},
-               **given(f"udp:{dns}", f"tcp:{dns}", f"tcp:{http}", f"unix:{unix}"))
+               **activated(f"udp:{dns}", f"tcp:{dns}", f"tcp:{http}", f"unix:{unix}"))
     inode = os.stat(unix).st_ino
 
     def works():
@@ -38,24 +38,24 @@ def test_they_are_used_and_stay(server, tmp_path):
     s.replace()
     works()
     s.stop()
-    assert os.stat(unix).st_ino == inode, "whose file it is keeps it"
+    assert os.stat(unix).st_ino == inode, "the inherited socket's file was replaced"
 
 
-def test_one_that_no_option_names_is_closed(server):
+def test_unconfigured_socket_is_closed(server):
     other = f"127.0.0.1:{free_port()}"
-    s = server(**given(f"udp:{other}"))
+    s = server(**activated(f"udp:{other}"))
     s.wait_log(f"event=socket_unused address={other} protocol=udp")
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as free:
         free.bind(("127.0.0.1", int(other.split(":")[1])))
 
 
-def test_those_of_another_process_are_not_touched(server):
+def test_sockets_for_another_pid_are_ignored(server):
     """The server may have inherited environment variables that were meant for another process."""
     s = server(env={"LISTEN_PID": "1", "LISTEN_FDS": "1"})
     assert s.ask("service.local", "SOA") and "socket_unused" not in s.log()
 
 
-def test_one_for_both_families_is_refused():
+def test_dual_stack_socket_is_rejected():
     port = free_port()
     code = f"""import os, socket
 s = socket.socket(socket.AF_INET6, socket.SOCK_DGRAM)

@@ -9,7 +9,7 @@ import socket
 import sys
 
 FIRST_FD = 3
-BEYOND = 64
+FIRST_SPARE_FD = 64
 KINDS = {"udp": (socket.AF_INET, socket.SOCK_DGRAM), "tcp": (socket.AF_INET, socket.SOCK_STREAM),
          "unix": (socket.AF_UNIX, socket.SOCK_STREAM)}
 
@@ -26,7 +26,7 @@ def opened(text):
 
 def moved(fd):
     """Duplicates a descriptor above the range that the activated sockets will use."""
-    return fcntl.fcntl(fd, fcntl.F_DUPFD, BEYOND)
+    return fcntl.fcntl(fd, fcntl.F_DUPFD, FIRST_SPARE_FD)
 
 
 def main():

@@ -63,7 +63,7 @@ def make_certificate(folder):
     return context
 
 
-PLACE = "/secret-place" * 20  # longer than the response excerpt that the server keeps
+SECRET_PATH = "/secret-place" * 20  # longer than the response excerpt that the server keeps
 LOGIN = base64.b64encode(b"rollcall:open-sesame").decode()
 
 CONFIG = """
@@ -136,7 +136,7 @@ server = {folder}/log
 """
 
 
-class World:
+class Environment:
     def __init__(self, folder, module_server):
         context = make_certificate(folder)
         self.plain, self.silent, self.hook = Mailbox(), SilentMailbox(), Hook()
@@ -146,7 +146,7 @@ class World:
         self.log = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
         self.log.bind(f"{folder}/log")
         ports = {name: getattr(self, name).port for name in ("plain", "safe", "silent", "hook")}
-        self.server = module_server(config=CONFIG.format(folder=folder, place=PLACE, **ports))
+        self.server = module_server(config=CONFIG.format(folder=folder, place=SECRET_PATH, **ports))
 
     def close(self):
         for part in (self.plain, self.safe, self.silent, self.hook, self.log):
@@ -154,80 +154,80 @@ class World:
 
 
 @pytest.fixture(scope="module")
-def world(tmp_path_factory, module_server):
-    w = World(tmp_path_factory.mktemp("notify"), module_server)
+def site(tmp_path_factory, module_server):
+    w = Environment(tmp_path_factory.mktemp("notify"), module_server)
     yield w
     w.close()
 
 
-def try_one(server, name):
+def notify_test(server, name):
     """Runs `rollcall notify test NAME` and returns (exit status, stdout, stderr)."""
     done = subprocess.run([server.client, "--server", f"unix:{server.unix_path}", "notify", "test", name],
                           capture_output=True, text=True, timeout=TIMEOUT_S + 60, check=False)
-    assert not re.search("sesame|" + LOGIN, done.stdout + done.stderr), "a secret is shown"
+    assert not re.search("sesame|" + LOGIN, done.stdout + done.stderr), "the output contains a secret"
     return done.returncode, done.stdout, done.stderr
 
 
 def assert_arrives(server, name, where):
-    status, out, err = try_one(server, name)
+    status, out, err = notify_test(server, name)
     assert (status, err) == (0, ""), out + err
     assert out.startswith(f"delivered to {where} in "), out
 
 
-def assert_fails(server, name, said, why):
+def assert_fails(server, name, transcript, error):
     """Checks that delivery fails, with the given texts in the transcript and in the error message."""
-    status, out, err = try_one(server, name)
+    status, out, err = notify_test(server, name)
     assert status == 1
-    assert said in out, out
-    assert why in err, err
+    assert transcript in out, out
+    assert error in err, err
 
 
 # ── mail ──
 
 
-def test_mail_reaches_those_it_can(world):
-    assert_arrives(world.server, "plain", "ops@example.com; rejected: nobody@example.com (550 5.1.1 no such user)")
-    sender, recipients, text = world.plain.mails.pop()
+def test_mail_is_delivered_to_the_accepted_recipients(site):
+    assert_arrives(site.server, "plain", "ops@example.com; rejected: nobody@example.com (550 5.1.1 no such user)")
+    sender, recipients, text = site.plain.mails.pop()
     assert (sender, recipients) == ("rollcall@example.com", ["ops@example.com"])
     assert "Subject: [rollcall] test message for plain\r\n" in text
 
 
-def test_mail_that_is_refused(world):
-    assert_fails(world.server, "nobody", "> RCPT TO:<nobody@example.com>\n< 550 5.1.1 no such user\n",
+def test_rejected_mail_is_reported(site):
+    assert_fails(site.server, "nobody", "> RCPT TO:<nobody@example.com>\n< 550 5.1.1 no such user\n",
                  "rejected all recipients: nobody@example.com (550 5.1.1 no such user)")
-    listed = world.server.cli("notify").stdout.splitlines()
+    listed = site.server.cli("notify").stdout.splitlines()
     assert next(line.split() for line in listed if line.startswith("nobody ")) == ["nobody", "0", "0", "0", "-"]
-    world.plain.is_full = True
-    assert_fails(world.server, "plain", "< 552 5.2.2 mailbox full\n", "552 5.2.2 mailbox full")
-    world.plain.is_full = False
+    site.plain.is_full = True
+    assert_fails(site.server, "plain", "< 552 5.2.2 mailbox full\n", "552 5.2.2 mailbox full")
+    site.plain.is_full = False
 
 
-def test_mail_to_others_is_encrypted_or_not_sent(world):
-    assert_fails(world.server, "unsafe", "STARTTLS", "the server does not offer STARTTLS; use")
-    assert world.plain.mails == []
-    assert_arrives(world.server, "trusting", "ops@example.com")
-    world.plain.mails.clear()
+def test_remote_mail_requires_tls_by_default(site):
+    assert_fails(site.server, "unsafe", "STARTTLS", "the server does not offer STARTTLS; use")
+    assert site.plain.mails == []
+    assert_arrives(site.server, "trusting", "ops@example.com")
+    site.plain.mails.clear()
 
 
-def test_mail_with_a_certificate_and_a_login(world):
-    assert_arrives(world.server, "safe", "ops@example.com")
-    assert world.safe.mails.pop()[0] == "registry@example.org"
-    assert_fails(world.server, "stranger", "STARTTLS", "set ca_file to the CA that signed")
-    assert_fails(world.server, "intruder", "> AUTH (hidden)\n",
+def test_mail_with_a_certificate_and_a_login(site):
+    assert_arrives(site.server, "safe", "ops@example.com")
+    assert site.safe.mails.pop()[0] == "registry@example.org"
+    assert_fails(site.server, "stranger", "STARTTLS", "set ca_file to the CA that signed")
+    assert_fails(site.server, "intruder", "> AUTH (hidden)\n",
                  "the login was rejected; check user and password, or password_file")
-    assert_fails(world.server, "anonymous", "< 530 ", "the server requires a login")
-    assert world.safe.mails == []
+    assert_fails(site.server, "anonymous", "< 530 ", "the server requires a login")
+    assert site.safe.mails == []
 
 
-def test_nobody_waits_for_the_answer_to_quit(world):
-    assert_arrives(world.server, "silent", "ops@example.com")
-    assert_fails(world.server, "silent-no", "< 550-nobody\n< 550 here\n",
+def test_delivery_does_not_wait_for_the_quit_reply(site):
+    assert_arrives(site.server, "silent", "ops@example.com")
+    assert_fails(site.server, "silent-no", "< 550-nobody\n< 550 here\n",
                  "rejected all recipients: nobody@example.com (550-nobody)\n")
-    wait_until(lambda: world.silent.quits == 2, what="it has heard QUIT")
+    wait_until(lambda: site.silent.quits == 2, what="the mail server receives QUIT")
 
 
 @pytest.mark.parametrize("mute_at", [b"", b"EHLO", b"RCPT", b".\r\n"], ids=["greeting", "hello", "recipient", "end"])
-def test_a_mail_server_that_says_nothing_keeps_nobody(server, mute_at):
+def test_unresponsive_mail_server_does_not_block(server, mute_at):
     """The server stays responsive both while the delivery is pending and when a reload cancels it."""
     silent = SilentMailbox(mute_at)
     section = f"[notify silent]\ntype = mail\nserver = 127.0.0.1:{silent.port}\nto = ops@example.com\n"
@@ -247,54 +247,54 @@ def test_a_mail_server_that_says_nothing_keeps_nobody(server, mute_at):
 # ── webhooks ──
 
 
-def test_a_webhook_is_signed(world):
-    assert_arrives(world.server, "hook", f"127.0.0.1:{world.hook.port}")
-    method, path, headers, body = world.hook.requests.pop()
-    assert (method, path) == ("POST", PLACE)
+def test_webhook_is_signed(site):
+    assert_arrives(site.server, "hook", f"127.0.0.1:{site.hook.port}")
+    method, path, headers, body = site.hook.requests.pop()
+    assert (method, path) == ("POST", SECRET_PATH)
     assert headers["X-Rollcall-Signature"] == "sha256=" + hmac.new(b"open-sesame", body, hashlib.sha256).hexdigest()
     message = json.loads(body)
     assert (message["notifier"], message["test"], message["id"]) == ("hook", True, headers["X-Rollcall-Id"])
 
 
-def test_a_webhook_that_fails(world):
-    world.hook.statuses = [500, 403, 302]
-    for status, why in ((500, "HTTP 500: you sent Basic ****"), (403, "check the webhook's user, password or secret"),
-                        (302, "redirects are not followed; set url to the redirect target")):
-        status_, out, err = try_one(world.server, "hook")
-        assert status_ == 1 and f"< HTTP/1.0 {status} " in out and why in err
-        assert PLACE[1:20] not in out + err
-    assert_arrives(world.server, "hook", f"127.0.0.1:{world.hook.port}")
-    assert len(world.hook.requests) == 4, "a redirection was followed"
-    assert_fails(world.server, "closed", "Trying 127.0.0.1:1", "127.0.0.1:1: connection refused")
-    world.hook.requests.clear()
+def test_webhook_failure_is_reported(site):
+    site.hook.statuses = [500, 403, 302]
+    for status, error in ((500, "HTTP 500: you sent Basic ****"), (403, "check the webhook's user, password or secret"),
+                          (302, "redirects are not followed; set url to the redirect target")):
+        status_, out, err = notify_test(site.server, "hook")
+        assert status_ == 1 and f"< HTTP/1.0 {status} " in out and error in err
+        assert SECRET_PATH[1:20] not in out + err
+    assert_arrives(site.server, "hook", f"127.0.0.1:{site.hook.port}")
+    assert len(site.hook.requests) == 4, "a redirection was followed"
+    assert_fails(site.server, "closed", "Trying 127.0.0.1:1", "127.0.0.1:1: connection refused")
+    site.hook.requests.clear()
 
 
-def test_a_room_of_matrix(world):
-    world.hook.statuses = [500]
-    assert_fails(world.server, "room", "> Authorization: (hidden)\n", "HTTP 500")
-    method, path, headers, body = world.hook.requests.pop()
+def test_matrix_webhook(site):
+    site.hook.statuses = [500]
+    assert_fails(site.server, "room", "> Authorization: (hidden)\n", "HTTP 500")
+    method, path, headers, body = site.hook.requests.pop()
     assert (method, path) == ("PUT", f"/rooms/!r:example.com/send/m.room.message/{headers['X-Rollcall-Id']}")
     assert headers["Authorization"] == "Bearer open-sesame"
     assert json.loads(body)["msgtype"] == "m.text"
 
 
-def test_a_message_that_is_refused_or_on_its_way_at_a_reload(server):
+def test_delivery_survives_rejection_and_reload(server):
     """A rejected message is resent without the check output, so that the output cannot suppress an alert."""
     hook = Hook()
     s = server(config=f"[notify hook]\ntype = webhook\nurl = http://127.0.0.1:{hook.port}/\ngroup_wait = 0\n")
     s.call("REGISTER", "web", "10.0.0.1", 80, "ID", "a", "TTL", "1h", "CHECK", "ttl 1h")
     s.call("REPORT", "web", "a", "PASSING")
     s.call("REPORT", "web", "a", "CRITICAL", "GTUBE")
-    wait_until(lambda: len(hook.requests) == 2, what="it is told in other words")
+    wait_until(lambda: len(hook.requests) == 2, what="the alert is resent without the check output")
     assert [[e["reason"] for e in json.loads(r[3])["events"] if e["id"]]
             for r in hook.requests] == [["ttl 1h: GTUBE"], [""]]
     hook.is_open.clear()
     s.call("REPORT", "web", "a", "PASSING")
-    wait_until(lambda: len(hook.requests) == 3, what="the end is on its way")
+    wait_until(lambda: len(hook.requests) == 3, what="the recovery notification is in flight")
     s.signal(signal.SIGHUP)
     s.wait_log("event=reloaded")
     hook.is_open.set()
-    wait_until(lambda: s.call("NOTIFY")[0][3] == 2, what="it has arrived")
+    wait_until(lambda: s.call("NOTIFY")[0][3] == 2, what="the notification is delivered")
     assert len(hook.requests) == 3
     hook.close()
 
@@ -302,14 +302,14 @@ def test_a_message_that_is_refused_or_on_its_way_at_a_reload(server):
 # ── local delivery ──
 
 
-def test_syslog(world):
-    assert_arrives(world.server, "log", world.log.getsockname())
-    line = world.log.recv(2000).decode()
-    assert line.startswith("<29>") and line.endswith(f" rollcalld[{world.server.pid}]: test message for log")
+def test_syslog(site):
+    assert_arrives(site.server, "log", site.log.getsockname())
+    line = site.log.recv(2000).decode()
+    assert line.startswith("<29>") and line.endswith(f" rollcalld[{site.server.pid}]: test message for log")
 
 
-def test_a_name_that_is_not_there(world):
-    assert_fails(world.server, "nix", "", "there is no section [notify nix]")
+def test_unknown_notifier_is_an_error(site):
+    assert_fails(site.server, "nix", "", "there is no section [notify nix]")
 
 
 PROGRAMS = """

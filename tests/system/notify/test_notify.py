@@ -22,7 +22,7 @@ def messages(s):
         return json.loads("[" + f.read().replace("}{", "},{") + "]")  # tee concatenates the messages
 
 
-def told(s):
+def notified(s):
     """Returns the events of each message: [["service_down web", "critical web/a"], ...]."""
     return [[f"{e['event']} {e['service'] or ''}" + (f"/{e['id']}" if e["id"] else "") for e in m["events"]]
             for m in messages(s)]
@@ -33,7 +33,7 @@ def event(words):
 
 
 def report(s, status):
-    wait_until(lambda: s.call("REPORT", "web", "a", status, "disk full") in (True, "OK"), what="the report is taken")
+    wait_until(lambda: s.call("REPORT", "web", "a", status, "disk full") in (True, "OK"), what="the report is accepted")
 
 
 def register(s):
@@ -41,16 +41,16 @@ def register(s):
     report(s, "PASSING")
 
 
-FAILED, OVER = ["service_down web", "critical web/a"], ["passing web/a", "service_up web"]
+FAILED, RESOLVED = ["service_down web", "critical web/a"], ["passing web/a", "service_up web"]
 
 
-def test_a_crash_tells_nothing_twice(server):
+def test_crash_does_not_duplicate_alerts(server):
     """After the restart, the check reports the same failure again."""
     s = server(config=CONFIG, options={"store.type": "sqlite", "store.path": "{folder}/registry.db"})
     register(s)
     report(s, "CRITICAL")
-    wait_until(lambda: told(s) == [FAILED], what="the failure is told")
-    wait_until(lambda: s.call("NOTIFY")[0][3] == 1, what="the server knows that")
+    wait_until(lambda: notified(s) == [FAILED], what="the alert is sent")
+    wait_until(lambda: s.call("NOTIFY")[0][3] == 1, what="the delivery is recorded")
     s.call("REGISTER", "db", "10.0.0.2", 80)  # ensures that the notification state is committed
     s.kill()
     s.expected_status = 0
@@ -58,41 +58,41 @@ def test_a_crash_tells_nothing_twice(server):
     report(s, "CRITICAL")
     s.call("REGISTER", "mail", "10.0.0.1", 80, "ID", "a", "TTL", "1h", "CHECK", "ttl 1h")
     s.call("REPORT", "mail", "a", "CRITICAL")
-    wait_until(lambda: told(s) == [FAILED, ["critical mail/a"]], what="only what is new is told")
+    wait_until(lambda: notified(s) == [FAILED, ["critical mail/a"]], what="only the new alert is sent")
     report(s, "PASSING")
-    wait_until(lambda: told(s)[2:] == [OVER], what="the end is told")
+    wait_until(lambda: notified(s)[2:] == [RESOLVED], what="the recovery is sent")
     assert [event(e)["event"] for e in s.call("EVENTS", "web")] == ["critical", "service_down", "passing", "service_up"]
 
 
-def test_a_successor_goes_on(server):
+def test_alert_is_resolved_after_an_upgrade(server):
     s = server(config=CONFIG, dns=f"127.0.0.1:{free_port()}", registry=f"127.0.0.1:{free_port()}",
                http=f"127.0.0.1:{free_port()}")
     register(s)
     report(s, "CRITICAL")
-    wait_until(lambda: told(s) == [FAILED], what="the failure is told")
-    wait_until(lambda: s.call("NOTIFY")[0][3] == 1, what="the server knows that")
+    wait_until(lambda: notified(s) == [FAILED], what="the alert is sent")
+    wait_until(lambda: s.call("NOTIFY")[0][3] == 1, what="the delivery is recorded")
     s.replace()
     report(s, "PASSING")
-    wait_until(lambda: told(s) == [FAILED, OVER], what="the end is told")
+    wait_until(lambda: notified(s) == [FAILED, RESOLVED], what="the recovery is sent")
 
 
-def test_another_leader_goes_on(cluster):
+def test_alert_is_resolved_by_a_new_leader(cluster):
     c = cluster(nodes=0)
     for name in ("n0", "n1"):
         c.add(name, config=CONFIG)
     register(c[0])
     report(c[0], "CRITICAL")
-    wait_until(lambda: told(c[0]) + told(c[1]) == [FAILED], what="one node tells the failure")
-    leader, other = (c[0], c[1]) if told(c[0]) else (c[1], c[0])
-    wait_until(lambda: leader.call("NOTIFY")[0][3] == 1, what="it knows that")
+    wait_until(lambda: notified(c[0]) + notified(c[1]) == [FAILED], what="one node sends the alert")
+    leader, other = (c[0], c[1]) if notified(c[0]) else (c[1], c[0])
+    wait_until(lambda: leader.call("NOTIFY")[0][3] == 1, what="the delivery is recorded")
     assert [event(n.call("EVENTS")[0])["reason"] for n in c] == ["ttl 1h: disk full"] * 2
     leader.stop()
     report(other, "PASSING")
-    wait_until(lambda: "service_up web" in sum(told(other), []), what="the other one tells the end")
-    assert [n for n in sum(told(other), []) if leader.node not in n] == OVER and told(leader) == [FAILED]
+    wait_until(lambda: "service_up web" in sum(notified(other), []), what="the new leader sends the recovery")
+    assert [n for n in sum(notified(other), []) if leader.node not in n] == RESOLVED and notified(leader) == [FAILED]
 
 
-def test_the_last_node_tells_that_etcd_is_lost(cluster):
+def test_surviving_node_reports_an_etcd_outage(cluster):
     """The leader fails together with etcd. The surviving node joined later but still has the event history."""
     c = cluster(nodes=0, options={"etcd.stale_after": "2s"})
     first = c.add("n0", config=CONFIG)
@@ -103,10 +103,10 @@ def test_the_last_node_tells_that_etcd_is_lost(cluster):
     assert [event(e)["event"] for e in last.call("EVENTS")] == ["critical", "service_down"]
     first.kill()
     c.etcd.members[0].kill()
-    wait_until(lambda: told(last) == [["degraded /etcd"]], what="etcd is lost")
+    wait_until(lambda: notified(last) == [["degraded /etcd"]], what="the etcd outage is reported")
 
 
-def test_a_rack_fails(server):
+def test_mass_failure_is_grouped(server):
     """A thousand failures produce one message. A hung notifier blocks neither other notifiers nor DNS."""
     with socket.create_server(("127.0.0.1", 0)) as silent:
         hang = f"[notify hang]\ntype = webhook\nurl = http://127.0.0.1:{silent.getsockname()[1]}/\ngroup_wait = 0\n"
@@ -120,6 +120,6 @@ def test_a_rack_fails(server):
         for service, id in names:
             pipe.execute_command("REPORT", service, id, "CRITICAL")
         pipe.execute()
-        wait_until(lambda: s.ask("web1.service.local", "A") == [] and messages(s), what="it is told")
+        wait_until(lambda: s.ask("web1.service.local", "A") == [] and messages(s), what="the failure is reported")
         assert [m["counts"] for m in messages(s)] == [{"critical": 1000, "service_down": 100}]
         assert [(n[1], n[3], n[7]) for n in s.call("NOTIFY")] == [("ops", 1, 0), ("hang", 0, 1100)]

@@ -37,7 +37,7 @@ def send_until_closed(client, data):
         pass  # the test has closed the connection
 
 
-def is_well(s):
+def is_responsive(s):
     return s.redis().ping() and s.redis().execute_command("LIST") is not None
 
 
@@ -47,7 +47,7 @@ def is_well(s):
     b"*1\r\n:4\r\n", b"*x\r\n", b"*-x\r\n", b"*1\r\n$-5\r\n", b"*2\r\n$4\r\nPING\r\nPING\r\n", b"*1\r\n$4\r\nPINGPING",
     b"*" + b"1" * 100, b"*1\r\n$99999999999999999999\r\n", b"*1000000\r\n",
 ], ids=repr)
-def test_lost_framing_is_told_and_closed(server, noise):
+def test_framing_error_closes_the_connection(server, noise):
     s = server()
     with connect(s) as c:
         c.send_raw(encode("PING") + noise + encode("PING"))
@@ -56,14 +56,14 @@ def test_lost_framing_is_told_and_closed(server, noise):
         assert isinstance(error, Error) and error.split()[0] in ("BADARG", "LIMIT")
         with pytest.raises(Closed):
             c.read()
-    assert is_well(s)
+    assert is_responsive(s)
 
 
 @pytest.mark.parametrize("noise", [
     b"REGISTER \"web\n", b"A 'b'c\n", b"*2\r\n$4\r\nPING\r\n$3\r\na\0b\r\n", b"\0\0\0\n", b"\xff\xfe\n",
     b"RENEW \x00 a\n", b"A " * 2000 + b"\n", b"*1\r\n$0\r\n\r\n",
 ], ids=lambda n: repr(n[:24]))
-def test_a_wrong_request_is_told_and_skipped(server, noise):
+def test_invalid_request_is_rejected_and_skipped(server, noise):
     s = server()
     with connect(s) as c:
         c.send_raw(noise + encode("PING"))
@@ -71,7 +71,7 @@ def test_a_wrong_request_is_told_and_skipped(server, noise):
         assert c.read() == "PONG"
 
 
-def test_http_is_not_spoken_here(server):
+def test_http_request_is_rejected(server):
     """A web page can make a browser post to a loopback port: the body must not be run."""
     s = server()
     with connect(s) as c:
@@ -92,12 +92,12 @@ def test_random_bytes(server):
             except OSError:
                 continue  # the server had closed already
             assert c.is_closed()
-    assert is_well(s)
+    assert is_responsive(s)
 
 
 # ── oversized requests and floods ──
 
-def test_an_inline_request_of_a_mebibyte(server):
+def test_inline_request_of_a_mebibyte(server):
     s = server()
     with connect(s) as c:
         c.send_raw(b"REGISTER " + b"x" * (1 << 20) + b"\nPING\n")
@@ -105,16 +105,16 @@ def test_an_inline_request_of_a_mebibyte(server):
         assert error.startswith("LIMIT the request is longer than 65536 bytes (line_max)")
         with pytest.raises(Closed):
             c.read()
-    assert is_well(s)
+    assert is_responsive(s)
 
 
-def test_a_word_of_a_mebibyte(server):
+def test_argument_of_a_mebibyte_is_rejected(server):
     s = server()
     with connect(s) as c:
         c.send("REGISTER", "x" * (1 << 20))
         assert c.read().startswith("LIMIT ")
         assert c.is_closed()
-    assert is_well(s)
+    assert is_responsive(s)
 
 
 def test_line_max_is_an_option(server):
@@ -124,7 +124,7 @@ def test_line_max_is_an_option(server):
         assert c.call("RENEW", "x" * 1000, "a").startswith("BADARG ")
 
 
-def test_a_million_pipelined_errors(server):
+def test_million_pipelined_errors(server):
     s = server(env=MEASURED)
     n = 1000000
     before = resident_kb(s.pid)
@@ -145,10 +145,10 @@ def test_a_million_pipelined_errors(server):
         c.send("PING")
         assert c.read() == "PONG"
     assert resident_kb(s.pid) - before < 8000
-    assert is_well(s)
+    assert is_responsive(s)
 
 
-def test_a_client_that_asks_and_does_not_read(server):
+def test_backpressure_on_a_client_that_does_not_read(server):
     """The server buffers a bounded amount and stops reading. Replies arrive in order once the client reads."""
     s = server(env=MEASURED)
     s.call("REGISTER", "web", "10.0.0.1", 80, "ID", "a", "TTL", "1h")
@@ -158,15 +158,15 @@ def test_a_client_that_asks_and_does_not_read(server):
         request = b"RENEW web a\nPING\nLIST\n"
         sender = threading.Thread(target=send_until_closed, args=(c, request * n))
         sender.start()
-        wait_until(lambda: s.redis().info("clients")["requests_total"] > 1000, what="it has begun")
+        wait_until(lambda: s.redis().info("clients")["requests_total"] > 1000, what="the server is processing requests")
         count = []
 
         def is_stuck():
             count.append(s.redis().info("clients")["requests_total"])
             return len(count) > 20 and count[-1] - count[-21] == 20  # our own INFO requests
-        wait_until(is_stuck, what="the client's requests wait")
+        wait_until(is_stuck, what="the server stops reading")
         assert resident_kb(s.pid) - before < 8000
-        assert is_well(s)
+        assert is_responsive(s)
         for _ in range(n // 100):
             assert c.read() == 3600
             assert c.read() == "PONG"
@@ -175,7 +175,7 @@ def test_a_client_that_asks_and_does_not_read(server):
         sender.join()
 
 
-def test_a_flood_of_long_requests_leaves_room_for_others(server):
+def test_expensive_requests_do_not_starve_other_clients(server):
     """Each LIST takes milliseconds, and each connection pipelines ten thousand of them."""
     s = server(options={"registry.output_max": "64k"})
     p = s.redis().pipeline(transaction=False)
@@ -194,13 +194,13 @@ def test_a_flood_of_long_requests_leaves_room_for_others(server):
             assert c.call("PING") == "PONG"
     # The PINGs were answered before any flood had finished.
     assert s.redis().info("clients")["requests_total"] < asked + 10000
-    wait_until(lambda: s.ask("web0.service.local") == [], what="leases end meanwhile")
-    assert asked < 40000, "the flood was over before anybody could suffer from it"
+    wait_until(lambda: s.ask("web0.service.local") == [], what="leases expire during the flood")
+    assert asked < 40000, "the flood finished too early to affect other clients"
     for c in floods:
         c.close()
 
 
-def test_the_end_of_a_session_with_ten_thousand_instances(server):
+def test_closing_a_large_session_does_not_stall_the_server(server):
     """All ten thousand leases are shortened to the grace period."""
     s = server()
     n = 10000
@@ -223,14 +223,14 @@ def test_the_end_of_a_session_with_ten_thousand_instances(server):
     assert worst < 1
 
 
-def test_a_reply_larger_than_the_output(server):
+def test_reply_over_output_max_is_an_error(server):
     s = server(options={"registry.output_max": "64k", "registry.line_max": "1m"})
     with connect(s) as c:
         assert c.call("PING", "x" * 300000).startswith("LIMIT the reply exceeds")
         assert c.call("PING") == "PONG"
 
 
-def test_a_list_larger_than_the_output_comes_by_and_by(server):
+def test_list_over_output_max_is_streamed(server):
     """A slow reader uses bounded memory, does not block other clients, and gets its replies in order."""
     s = server(options={"registry.output_max": "64k", "registry.max_instances": 100000}, env=MEASURED)
     n = 50000
@@ -266,7 +266,7 @@ def test_replies_keep_the_order_over_twenty_thousand_requests(server):
         sender.join()
 
 
-def test_requests_in_pieces(server):
+def test_fragmented_requests(server):
     s = server()
     with connect(s) as c:
         for byte in encode("REGISTER", "web", "10.0.0.1", 80, "ID", "a"):
@@ -312,10 +312,10 @@ def test_ten_thousand_idle_connections(server, many_descriptors):
         for c in idle:
             c.close()
     wait_until(lambda: s.redis().info("clients")["connected_clients"] < 5)
-    assert is_well(s)
+    assert is_responsive(s)
 
 
-def test_one_client_too_many(server):
+def test_client_limit_is_enforced(server):
     s = server(options={"registry.clients": 5})
     clients = [connect(s) for _ in range(5)]
     assert all(c.call("PING") == "PONG" for c in clients)
@@ -323,13 +323,13 @@ def test_one_client_too_many(server):
         assert c.read().startswith("LIMIT too many clients")
         assert c.is_closed()
     clients.pop().close()
-    wait_until(lambda: is_well_as_client(s), what="there is a seat again")
+    wait_until(lambda: accepts_client(s), what="a connection slot is free")
     for c in clients:
         assert c.call("PING") == "PONG"
         c.close()
 
 
-def test_who_gives_no_password_takes_no_place(server, tmp_path):
+def test_unauthenticated_connections_are_evicted(server, tmp_path):
     (tmp_path / "password").write_text("secret-1\n")
     (tmp_path / "password").chmod(0o600)
     s = server(options={"registry.clients": 5, "registry.password_file": tmp_path / "password"})
@@ -345,10 +345,10 @@ def test_who_gives_no_password_takes_no_place(server, tmp_path):
             c.close()
 
 
-def test_no_more_descriptors(server):
+def test_descriptor_exhaustion_rejects_clients(server):
     """New clients get an error instead of hanging, and are accepted again once descriptors are free."""
     s = server()
-    assert is_well_as_client(s)
+    assert accepts_client(s)
     wait_until(lambda: s.redis().info("clients")["connected_clients"] == 1)
     limit = descriptors(s.pid) + 20
     resource.prlimit(s.pid, resource.RLIMIT_NOFILE, (limit, limit))
@@ -365,13 +365,13 @@ def test_no_more_descriptors(server):
     assert clients[0].call("PING") == "PONG"
     for c in clients[1:]:
         c.close()
-    wait_until(lambda: is_well_as_client(s), what="there is room again")
+    wait_until(lambda: accepts_client(s), what="new clients are accepted again")
 
 
-def test_not_even_the_spare_descriptor(server):
+def test_loss_of_the_spare_descriptor(server):
     """Another thread may take the spare descriptor. The listeners must not spin, and must reacquire it."""
     s = server()
-    assert is_well_as_client(s)
+    assert accepts_client(s)
     resource.prlimit(s.pid, resource.RLIMIT_NOFILE, (3, descriptors(s.pid) + 100))
     host, port = s.http.rsplit(":", 1)
     for address in (s.registry_host, s.registry_port), (host, int(port)):
@@ -379,7 +379,7 @@ def test_not_even_the_spare_descriptor(server):
             begin = cpu_seconds(s.pid)
             stays(lambda: cpu_seconds(s.pid) - begin < 0.3, 1)
     resource.prlimit(s.pid, resource.RLIMIT_NOFILE, (descriptors(s.pid) + 20,) * 2)
-    wait_until(lambda: is_well_as_client(s))
+    wait_until(lambda: accepts_client(s))
     clients = [connect(s) for _ in range(40)]
     assert clients[-1].read().startswith("LIMIT the server has no more")
     for c in clients:
@@ -400,7 +400,7 @@ def test_every_listener(server):
             assert c.call("PING", address) == address
 
 
-def test_bounds_change_on_reload(server):
+def test_limits_change_on_reload(server):
     s = server(dev=False, config="[server]\n[dns]\n[registry]\nclients = 3\n")
     clients = [connect(s) for _ in range(3)]
     assert all(c.call("PING") == "PONG" for c in clients)
@@ -408,13 +408,13 @@ def test_bounds_change_on_reload(server):
         assert c.read().startswith("LIMIT too many clients")
     s.write("rollcalld.conf", "[registry]\nclients = 50\nline_max = 1k\n")
     s.signal(signal.SIGHUP)
-    wait_until(lambda: is_well_as_client(s), what="the new limit counts")
+    wait_until(lambda: accepts_client(s), what="the new limit applies")
     assert clients[0].call("PING", "x" * 2000).startswith("LIMIT the request is longer than 1024 bytes")
     for c in clients:
         c.close()
 
 
-def is_well_as_client(s):
+def accepts_client(s):
     with connect(s) as c:
         try:
             return c.call("PING") == "PONG"
@@ -422,7 +422,7 @@ def is_well_as_client(s):
             return False
 
 
-def test_connections_come_and_go_without_a_trace(server):
+def test_connections_leak_no_descriptors(server):
     s = server()
     before = descriptors(s.pid)  # before any client connects
     for i in range(2000):
@@ -433,21 +433,21 @@ def test_connections_come_and_go_without_a_trace(server):
             c.send("WATCH")
         c.close()
     wait_until(lambda: descriptors(s.pid) <= before, what="all descriptors are closed")  # the ready pipe closes too
-    assert is_well(s)
+    assert is_responsive(s)
 
 
 # ── sessions ──
 
-def test_a_session_ends_with_its_connection(server):
+def test_session_ends_with_its_connection(server):
     s = server(options={"registry.session_grace": "1s"})
     with connect(s) as c:
         c.call("REGISTER", "web", "10.0.0.1", 80, "ID", "mine", "SESSION")
         s.call("REGISTER", "web", "10.0.0.2", 80, "ID", "other")
         assert sorted(s.ask("web.service.local")) == ["10.0.0.1", "10.0.0.2"]
-    wait_until(lambda: s.ask("web.service.local") == ["10.0.0.2"], what="the grace is over")
+    wait_until(lambda: s.ask("web.service.local") == ["10.0.0.2"], what="the grace period ends")
 
 
-def test_a_new_connection_takes_a_session_over(server):
+def test_new_connection_takes_a_session_over(server):
     s = server(options={"registry.session_grace": "3s"})
     with connect(s) as c:
         c.call("REGISTER", "web", "10.0.0.1", 80, "ID", "mine", "SESSION")
@@ -456,7 +456,7 @@ def test_a_new_connection_takes_a_session_over(server):
         stays(lambda: s.ask("web.service.local") == ["10.0.0.1"], 4)
 
 
-def test_the_server_ends_cleanly_with_clients(server):
+def test_clean_shutdown_with_connected_clients(server):
     s = server()
     clients = [connect(s) for _ in range(50)]
     for c in clients[::2]:

@@ -27,7 +27,7 @@ def pairs(flat):
 
 # ── redis-cli ──
 
-def test_redis_cli_registers_lists_and_is_told_what_is_wrong(server):
+def test_redis_cli_commands_and_errors(server):
     s = server(options={"registry.lease_default": None})
     assert s.redis_cli("REGISTER", "web", "10.0.0.5", 8080, "TAG", "v1").splitlines()[:2] == ["10-0-0-5-8080", "30"]
     assert s.redis_cli("RENEW", "web", "10-0-0-5-8080") == "30\n"
@@ -57,7 +57,7 @@ def test_redis_cli_pipes_a_file(server):
     assert s.redis().info("registry")["instances"] == 2000
 
 
-def test_echo_gives_any_bytes_back(server):
+def test_echo_is_binary_safe(server):
     """redis-cli --pipe ends with an ECHO of twenty random bytes; one run in thirteen has a NUL among them."""
     s = server()
     assert s.redis(decode_responses=False).execute_command("ECHO", bytes(range(256))) == bytes(range(256))
@@ -84,7 +84,7 @@ class Terminal:
         try:
             self.fd, inner = pty.openpty()
         except OSError as error:  # a chroot without devpts
-            pytest.skip(f"no terminal to be had: {error}")
+            pytest.skip(f"cannot open a pseudo-terminal: {error}")
         fcntl.ioctl(inner, termios.TIOCSWINSZ, struct.pack("HHHH", 40, 120, 0, 0))
         self.process = subprocess.Popen(command, stdin=inner, stdout=inner, stderr=inner,
                                         env={**os.environ, "TERM": "dumb"})
@@ -105,7 +105,7 @@ class Terminal:
         os.close(self.fd)
 
 
-def test_redis_cli_knows_our_verbs(server):
+def test_redis_cli_help_shows_rollcall_commands(server):
     """Interactive redis-cli builds its help from COMMAND DOCS."""
     s = server()
     terminal = Terminal(["redis-cli", "-h", s.registry_host, "-p", str(s.registry_port)])
@@ -136,7 +136,7 @@ def nc(text, *args):
                           timeout=TIMEOUT_S).stdout.decode()
 
 
-def test_nc_gets_every_reply_before_the_end(server):
+def test_nc_gets_every_reply_after_half_close(server):
     """nc -N half-closes the connection immediately. The server must send all replies before it closes."""
     s = server()
     out = nc("REGISTER web 10.0.0.5 80 ID a\n" + "RENEW web a\n" * 3000 + "LIST\nPING\n", s.registry_host,
@@ -146,7 +146,7 @@ def test_nc_gets_every_reply_before_the_end(server):
     assert out.endswith("+PONG\r\n") and "$3\r\nweb\r\n" in out
 
 
-def test_inline_renewals_of_many_in_one_packet(server):
+def test_many_inline_renewals_in_one_packet(server):
     """The renewals use names of different lengths and are mixed with other commands."""
     s = server()
     leases = {f"i{'x' * n}": 3600 + n for n in range(20)}
@@ -187,7 +187,7 @@ def test_nc_watches(server):
 
 # ── python3-redis ──
 
-def test_python_registers_and_finds_out_that_it_is_gone(server):
+def test_python_gets_nolease_after_deregistration(server):
     s = server()
     r = s.redis(client_name="worker-1")
     me, lease, revision = r.execute_command("REGISTER", "web", "10.0.0.5", 8080, "ID", "a", "TTL", "20s")
@@ -235,7 +235,7 @@ def test_python_pubsub_loop(server):
     p.unsubscribe("*")
     p.punsubscribe()
     m = wait_until(lambda: next((x for x in iter(lambda: p.get_message(timeout=0.1), None)
-                                 if x["type"] == "message" and x["channel"] == "web"), None), what="the lease ends")
+                                 if x["type"] == "message" and x["channel"] == "web"), None), what="the lease expires")
     assert json.loads(m["data"])["kind"] == "expired"
     p.close()
 
@@ -247,10 +247,10 @@ def test_python_pubsub_handlers_in_a_thread(server):
     p.subscribe(**{"*": lambda m: seen.append(json.loads(m["data"])["id"])})
     thread = p.run_in_thread(sleep_time=0.01)
     try:
-        wait_until(lambda: s.redis().info("clients")["watching_clients"] == 1, what="the subscription")
+        wait_until(lambda: s.redis().info("clients")["watching_clients"] == 1, what="the subscription is active")
         for i in range(100):
             s.call("REGISTER", "web", "10.0.0.5", 1000 + i, "ID", f"i{i}")
-        wait_until(lambda: len(seen) == 100, what="all changes seen")
+        wait_until(lambda: len(seen) == 100, what="all changes are received")
         assert seen == [f"i{i}" for i in range(100)]
     finally:
         thread.stop()
@@ -275,7 +275,7 @@ def test_python_with_a_password(server, tmp_path):
     assert s.log().count("auth_failed") < 50  # the log message is rate limited
 
 
-def test_list_for_people_and_programs(server):
+def test_list_returns_services_and_instances(server):
     s = server()
     r = s.redis()
     r.execute_command("REGISTER", "web", "10.0.0.5,2001:db8::1", 80, "ID", "a", "META", "k", "v", "TAG", "t", "PORT",
@@ -291,11 +291,11 @@ def test_list_for_people_and_programs(server):
     assert db["lease"] == 0 and db["remaining"] is None
 
 
-def test_help_lists_what_the_manual_has(server):
+def test_all_commands_are_documented(server):
     """Every command that HELP lists appears in rollcall-protocol(7)."""
     s = server()
     manual = open(source_path("man/rollcall-protocol.7"), encoding="utf-8").read()
-    verbs = [line.split()[0] for line in s.redis().execute_command("HELP")]
-    assert "RENEW" in verbs and len(verbs) > 15
-    for verb in [*verbs, *(v.upper() for v in s.redis().command())]:
-        assert re.search(rf"^\.(It )?(Ic|Xo).*\b{verb}\b|^\.Ic {verb}\b", manual, re.M), f"{verb} is not in the manual"
+    commands = [line.split()[0] for line in s.redis().execute_command("HELP")]
+    assert "RENEW" in commands and len(commands) > 15
+    for name in [*commands, *(v.upper() for v in s.redis().command())]:
+        assert re.search(rf"^\.(It )?(Ic|Xo).*\b{name}\b|^\.Ic {name}\b", manual, re.M), f"{name} is not in the manual"

@@ -37,7 +37,7 @@ def revision_of(s):
     return s.redis().info("registry")["revision"]
 
 
-def test_a_stream_from_the_beginning(server):
+def test_watch_sends_snapshot_then_changes(server):
     s = server()
     s.call("REGISTER", "web", "10.0.0.1", 80, "ID", "a")
     with connect(s) as c:
@@ -114,7 +114,7 @@ def test_resuming_beyond_the_history_and_after_a_restart_gives_a_snapshot(server
         assert [(f["type"], f["id"]) for f in frames] == [("snapshot", "new")]
 
 
-def test_a_large_snapshot_while_the_registry_changes(server):
+def test_large_snapshot_while_the_registry_changes(server):
     """The snapshot of 5,000 instances exceeds output_max. The watcher's final state must match the registry."""
     s = server(options={"registry.output_max": "64k", "registry.history": 100000})
     p = s.redis().pipeline(transaction=False)
@@ -148,7 +148,7 @@ def churn(s, n, port=1000):
     p.execute()
 
 
-def test_a_watcher_that_does_not_read_is_dropped(server):
+def test_watcher_that_does_not_read_is_dropped(server):
     s = server(options={"registry.history": 1000}, env=MEASURED)
     slow, good = connect(s, receive_buffer=4096), connect(s)
     with slow, good:
@@ -171,7 +171,7 @@ def test_a_watcher_that_does_not_read_is_dropped(server):
         assert frame(good.read())["id"] == "a"
 
 
-def test_a_hundred_watchers_see_the_same(server):
+def test_hundred_watchers_get_identical_streams(server):
     s = server()
     watchers = [connect(s) for _ in range(100)]
     for c in watchers:
@@ -183,10 +183,10 @@ def test_a_hundred_watchers_see_the_same(server):
         streams.append([c.read() for _ in range(50)])
         c.close()
     assert all(stream == streams[0] for stream in streams)
-    wait_until(lambda: s.redis().info("clients")["watching_clients"] == 0, what="they are gone")
+    wait_until(lambda: s.redis().info("clients")["watching_clients"] == 0, what="all watchers are disconnected")
 
 
-def test_a_change_is_in_dns_before_it_is_told(server):
+def test_change_is_in_dns_before_watchers_are_notified(server):
     s = server()
     with connect(s) as c:
         c.call("WATCH")
@@ -198,7 +198,7 @@ def test_a_change_is_in_dns_before_it_is_told(server):
                 assert s.ask(f"s{i}.service.local") == ["10.0.0.1"]
 
 
-def test_a_watch_ends_with_its_client(server):
+def test_watch_ends_with_its_client(server):
     s = server()
     c = connect(s)
     c.call("WATCH")

@@ -17,7 +17,7 @@ DOMAIN = "service.local"
 SERVICES = 1000
 
 
-def figures(s):
+def counters(s):
     info = s.call("INFO", "dns")
     if not isinstance(info, dict):
         info = dict(line.split(":", 1) for line in info.splitlines() if ":" in line)
@@ -38,10 +38,10 @@ def register_many(s, n, per_service=1):
         pipe.execute()
 
 
-def test_first_questions_on_a_connection_keep_their_order(server):
+def test_deferred_tcp_queries_keep_their_order(server):
     s = server()
     register_many(s, 200)
-    before = figures(s)
+    before = counters(s)
     names = [f"svc{i}.{DOMAIN}" if i % 3 else f"n0.svc{i}.{DOMAIN}" for i in range(200)] + [f"nowhere.{DOMAIN}"]
     messages = [dns.message.make_query(name, "A") for name in names]
     with s.dns.tcp() as tcp:
@@ -50,13 +50,13 @@ def test_first_questions_on_a_connection_keep_their_order(server):
     for m, a in zip(messages[:-1], answers):
         assert m.is_response(a) and len(a.answer) == 1, a
     assert answers[-1].rcode() == dns.rcode.NXDOMAIN
-    after = figures(s)
+    after = counters(s)
     assert after["tcp_deferred"] - before["tcp_deferred"] == 200
     assert after["names_cached"] - before["names_cached"] == 200
     assert after["queries"] - before["queries"] == len(messages)
 
 
-def test_a_flood_of_first_questions(server):
+def test_flood_of_cache_misses(server):
     s = server()
     register_many(s, SERVICES)
     left = {i: dns.message.make_query(f"svc{i}.{DOMAIN}", "A", id=i) for i in range(SERVICES)}
@@ -74,7 +74,7 @@ def test_a_flood_of_first_questions(server):
             if not left:
                 break
     assert not left
-    now = figures(s)
+    now = counters(s)
     assert now["names_cached"] == SERVICES
     assert now["udp_deferred"] >= now["names_cached"]
 
@@ -89,7 +89,7 @@ def unread(port):
 BURSTS, EACH = 40, 50  # a burst of queries or responses fits Linux's default receive buffer of 208 KiB
 
 
-def test_a_popular_name_that_is_cold(server):
+def test_deferred_queries_share_one_build_per_name(server):
     """Two thousand queries are deferred while the control thread is stopped, and all are answered afterwards."""
     s = server(options={"server.workers": 1})
     s.call("REGISTER", "web", "10.0.0.1", 80)
@@ -97,7 +97,7 @@ def test_a_popular_name_that_is_cold(server):
     if (reason := StoppedThread.skip_reason(s.pid)) is not None:
         pytest.skip(reason)
     address = split_address(s.ready["dns"][0])
-    before = figures(s)
+    before = counters(s)
     queries = [dns.message.make_query(f"{name}.{DOMAIN}", "A", id=0).to_wire()[2:] for name in ("web", "other")]
     sockets = []
     with StoppedThread(s.pid):  # the control thread
@@ -107,30 +107,30 @@ def test_a_popular_name_that_is_cold(server):
             sockets[-1].settimeout(TIMEOUT_S)
             for k in range(EACH):
                 sockets[-1].send(struct.pack("!H", k) + queries[k % 2])
-            wait_until(lambda: unread(address[1]) == 0, what="the questions are read")
+            wait_until(lambda: unread(address[1]) == 0, what="the queries are read")
     for client in sockets:
         answers = [dns.message.from_wire(client.recv(4096)) for _ in range(EACH)]
         assert [a.id for a in answers] == list(range(EACH))
         assert all(len(a.answer) == 1 for a in answers)
         client.close()
-    after = figures(s)
+    after = counters(s)
     assert after["udp_deferred"] - before["udp_deferred"] == BURSTS * EACH
     assert after["udp_deferred_dropped"] == before["udp_deferred_dropped"]
     assert after["build_requests"] - before["build_requests"] == 2
     assert s.dns.query(f"web.{DOMAIN}", "A").answer
 
 
-def test_names_at_random_do_not_reach_the_registry(server):
+def test_random_names_cause_no_build_requests(server):
     s = server()
     register_many(s, 10, per_service=20)
-    wanted = figures(s)["build_requests"]
+    wanted = counters(s)["build_requests"]
     for _ in range(500):
         name = f"{random.getrandbits(64):x}.svc{random.randrange(10)}.{DOMAIN}"
         assert s.dns.rcode(name, "A") == "NXDOMAIN"
-    assert figures(s)["build_requests"] == wanted
+    assert counters(s)["build_requests"] == wanted
 
 
-def test_an_id_that_comes_and_goes(server):
+def test_instance_name_tracks_repeated_registration(server):
     s = server()
     s.call("REGISTER", "web", "10.0.0.1", 80, "ID", "stays")
     for _ in range(5):
@@ -138,4 +138,4 @@ def test_an_id_that_comes_and_goes(server):
         s.call("REGISTER", "web", "10.0.0.2", 80, "ID", "a")
         assert [r.address for r in s.dns.query(f"a.web.{DOMAIN}", "A").answer[0]] == ["10.0.0.2"]
         s.call("DEREGISTER", "web", "a")
-    wait_until(lambda: figures(s)["names_uncached"] + figures(s)["names_cached"] == 1)
+    wait_until(lambda: counters(s)["names_uncached"] + counters(s)["names_cached"] == 1)

@@ -12,7 +12,7 @@ SOCKETS = 16  # the kernel hashes source ports to workers; this many reach all o
 N = 10000
 
 
-class Bare:
+class RawClient:
     """A raw socket client that minimizes the delay between an acknowledgment and the next query."""
 
     def __init__(self, s):
@@ -54,9 +54,9 @@ class Bare:
 
 
 @pytest.fixture
-def bare(server):
+def client(server):
     s = server(options={"server.workers": 2, "server.log_level": "warn"})
-    b = Bare(s)
+    b = RawClient(s)
     yield b
     b.close()
 
@@ -65,37 +65,37 @@ def address(i):
     return f"10.{i >> 16 & 255}.{i >> 8 & 255}.{i & 255}"
 
 
-def misses(bare, write):
+def misses(client, write):
     """Counts how many of N responses do not reflect the preceding write."""
     count = 0
     for i in range(N):
         service, expected = write(i)
-        count += bare.addresses(service, i) != expected
+        count += client.addresses(service, i) != expected
     return count
 
 
 @pytest.mark.seconds(300)
-def test_new_services(bare):
+def test_new_services(client):
     def write(i):
-        bare.command(f"REGISTER s{i} {address(i)} 80", 5)
+        client.command(f"REGISTER s{i} {address(i)} 80", 5)
         return f"s{i}", [address(i)]
-    assert misses(bare, write) == 0
+    assert misses(client, write) == 0
 
 
 @pytest.mark.seconds(300)
-def test_replaced_registrations(bare):
+def test_replaced_registrations(client):
     def write(i):
-        bare.command(f"REGISTER web {address(i)} 80 ID one", 5)
+        client.command(f"REGISTER web {address(i)} 80 ID one", 5)
         return "web", [address(i)]
-    assert misses(bare, write) == 0
+    assert misses(client, write) == 0
 
 
 @pytest.mark.seconds(300)
-def test_coming_and_going(bare):
+def test_alternating_register_and_deregister(client):
     def write(i):
         if i % 2 == 0:
-            bare.command(f"REGISTER web {address(i)} 80 ID one", 5)
+            client.command(f"REGISTER web {address(i)} 80 ID one", 5)
             return "web", [address(i)]
-        bare.command("DEREGISTER web one", 1)
+        client.command("DEREGISTER web one", 1)
         return "web", []
-    assert misses(bare, write) == 0
+    assert misses(client, write) == 0

@@ -10,59 +10,59 @@ import redis
 from waiting import wait_until
 
 # All options except SESSION, which belongs to the connection.
-SAYS = {"ID": ["a"], "TTL": ["2h"], "WEIGHT": ["3"], "PRIORITY": ["2"], "TAG": ["blue"], "META": ["k", "v"],
-        "PORT": ["stats", "9/udp"],
-        "CHECK": ["ttl 15s"], "REGION": ["eu"], "ADDR": ["us", "203.0.113.7"]}
-OF_THE_MOMENT = ("remaining", "registered", "revision", "state", "served")
+SAMPLES = {"ID": ["a"], "TTL": ["2h"], "WEIGHT": ["3"], "PRIORITY": ["2"], "TAG": ["blue"], "META": ["k", "v"],
+           "PORT": ["stats", "9/udp"],
+           "CHECK": ["ttl 15s"], "REGION": ["eu"], "ADDR": ["us", "203.0.113.7"]}
+VOLATILE = ("remaining", "registered", "revision", "state", "served")
 
 
 def register(s, without=None):
-    s.call("REGISTER", "web", "10.0.0.5", 80, *(word for name, values in SAYS.items() if name != without
+    s.call("REGISTER", "web", "10.0.0.5", 80, *(word for name, values in SAMPLES.items() if name != without
                                                 for word in (name, *values)))
 
 
-def said(s):
+def listed(s):
     """Returns the listed instance with its volatile fields cleared."""
     [instance] = json.loads(s.cli("ls", "web", "--json").stdout)
-    return {**instance, **dict.fromkeys(OF_THE_MOMENT), "checks": [check["check"] for check in instance["checks"]]}
+    return {**instance, **dict.fromkeys(VOLATILE), "checks": [check["check"] for check in instance["checks"]]}
 
 
-def test_nothing_is_forgotten(server):
+def test_attributes_survive_restart_backup_and_update(server):
     s, other = server(options={"store.type": "sqlite", "store.path": "{folder}/registry.db"}), server()
-    with pytest.raises(redis.ResponseError, match="; expected " + ", ".join(SAYS) + " or SESSION"):
+    with pytest.raises(redis.ResponseError, match="; expected " + ", ".join(SAMPLES) + " or SESSION"):
         s.call("REGISTER", "web", "10.0.0.5", 80, "NONSENSE")
     usage = str(s.call("HELP", "REGISTER"))
-    assert all((f"[{name} " if values else f"[{name}]") in usage for name, values in SAYS.items())
+    assert all((f"[{name} " if values else f"[{name}]") in usage for name, values in SAMPLES.items())
     register(s)
-    everything = said(s)
-    for name in SAYS:
+    everything = listed(s)
+    for name in SAMPLES:
         if name != "ID":
             register(s, without=name)
-            assert said(s) != everything, f"{name} is not listed, or to leave it out is no change"
+            assert listed(s) != everything, f"{name} is not listed, or omitting it has no effect"
     register(s)
-    assert said(s) == everything
+    assert listed(s) == everything
     s.restart()
-    assert said(s) == everything, "the store"
+    assert listed(s) == everything, "a restart changed an attribute"
     s.cli("backup", s.path("backup.json"))
     other.cli("restore", s.path("backup.json"))
-    assert said(other) == everything, "backup and restore"
+    assert listed(other) == everything, "backup and restore changed an attribute"
     check = json.dumps({"Name": "more", "ServiceID": "web:a", "TTL": "20s"}).encode()
     urllib.request.urlopen(urllib.request.Request(f"http://{s.http}/v1/agent/check/register", check, method="PUT"),
                            timeout=20).close()
-    changed = said(s)
+    changed = listed(s)
     assert changed["checks"] == ["ttl 15s", "ttl 20s"] and changed["meta"]["k"] == "v"
-    assert {**changed, "checks": ["ttl 15s"], "meta": {"k": "v"}} == everything, "another check, by Consul's API"
+    assert {**changed, "checks": ["ttl 15s"], "meta": {"k": "v"}} == everything, "adding a check changed an attribute"
 
 
 def test_client_options(server):
     s, other = server(), server()
     register(s)
     options = []
-    for name, values in SAYS.items():
+    for name, values in SAMPLES.items():
         option = "named-port" if name == "PORT" else name.lower().replace("_", "-")
         options.append("=".join([f"--{option}", *values]))
     other.cli("register", "web", "10.0.0.5", 80, *options)
-    assert said(other) == said(s)
+    assert listed(other) == listed(s)
 
 
 def test_http_api(server):
@@ -71,7 +71,7 @@ def test_http_api(server):
     with urllib.request.urlopen(f"http://{s.http}/v1/services/web", timeout=20) as response:
         [instance] = json.load(response)["instances"]
     instance["checks"] = [check["check"] for check in instance["checks"]]
-    expected = {key: value for key, value in said(s).items() if key not in (*OF_THE_MOMENT, "lease", "state_remaining")}
+    expected = {key: value for key, value in listed(s).items() if key not in (*VOLATILE, "lease", "state_remaining")}
     assert {key: instance.get(key) for key in expected} == expected
 
 
@@ -81,8 +81,8 @@ def test_service_file(server):
     text = s.cli("export", "--format", "services").stdout
     static = server(files={"web.json": text}, options={"registry.services_dir": "{folder}"})
     imported.cli("import", static.path("web.json"))
-    assert said(imported) == said(s)
-    assert {**said(static), "file": None} == {**said(s), "file": None, "lease": 0, "lease_ms": 0}
+    assert listed(imported) == listed(s)
+    assert {**listed(static), "file": None} == {**listed(s), "file": None, "lease": 0, "lease_ms": 0}
 
 
 def test_cluster(server, cluster):
@@ -90,7 +90,7 @@ def test_cluster(server, cluster):
     register(s)
     register(c[0])
     wait_until(lambda: c[1].call("LIST", "web"))
-    assert said(c[1]) == {**said(s), "owner": "n0"}
+    assert listed(c[1]) == {**listed(s), "owner": "n0"}
     # `ls` queries the owner, but a backup shows what this node read from etcd. Only the owner lists the checks.
     [replica], [expected] = (json.loads(node.cli("backup", "-").stdout)["services"] for node in (c[1], s))
     assert {**replica, "checks": None} == {**expected, "checks": None}

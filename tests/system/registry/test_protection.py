@@ -9,7 +9,7 @@ from waiting import stays, wait_until
 
 WEB = "web.service.local"
 N = 10
-GUARD = "[service web]\nprotect_threshold = 50\nprotect_time = {}\nanswer = all\n"
+PROTECTION = "[service web]\nprotect_threshold = 50\nprotect_time = {}\nanswer = all\n"
 ALL = sorted(f"10.0.0.{i}" for i in range(N))
 
 
@@ -21,7 +21,7 @@ def register_all(s, ttl=2):
         s.call("REGISTER", "web", f"10.0.0.{i}", 80, "ID", f"i{i}", "TTL", ttl)
 
 
-def guard_text(s):
+def ede_text(s):
     return (extended_error(s.query(WEB, use_edns=0)) or (None, None))[1]
 
 
@@ -29,17 +29,17 @@ def info(s, field):
     return s.call("INFO", "registry")[field]
 
 
-def test_without_a_guard_all_vanish(server):
+def test_mass_expiry_without_protection_removes_all_instances(server):
     s = server(options={"dns.answer": "all"})
     register_all(s)
-    wait_until(lambda: s.ask(WEB) == [], what="all have left")
+    wait_until(lambda: s.ask(WEB) == [], what="all instances leave DNS")
     assert s.call("LIST", "web") == []
 
 
-def test_leases_that_end_at_once_are_served_with_a_guard(server):
-    s = server(config=GUARD.format("1h"))
+def test_mass_expiry_starts_protection_mode(server):
+    s = server(config=PROTECTION.format("1h"))
     register_all(s)
-    wait_until(lambda: guard_text(s) == "protection mode: 10 registered, 0 passing, 10 served", what="the guard is on")
+    wait_until(lambda: ede_text(s) == "protection mode: 10 registered, 0 passing, 10 served", what="protection starts")
     assert sorted(s.ask(WEB)) == ALL
     assert 1 <= s.query(WEB).answer[0].ttl <= 5
     assert state(s, "web", "i0") == "lost" and 1 <= instance(s, "web", "i0")["state_remaining"] <= 3600
@@ -50,31 +50,31 @@ def test_leases_that_end_at_once_are_served_with_a_guard(server):
     s.wait_log("event=protection_started service=web")
 
 
-def test_the_deadline_ends_a_guard(server):
-    s = server(config=GUARD.format("2s"))
+def test_protection_mode_ends_after_protect_time(server):
+    s = server(config=PROTECTION.format("2s"))
     register_all(s)
     s.wait_log("event=protection_started service=web")
-    wait_until(lambda: s.ask(WEB) == [], what="the deadline ends it")
+    wait_until(lambda: s.ask(WEB) == [], what="protect_time elapses")
     s.wait_log("event=protection_ended service=web")
-    wait_until(lambda: s.call("LIST", "web") == [], what="the lost ones are removed")
+    wait_until(lambda: s.call("LIST", "web") == [], what="the lost instances are removed")
     assert info(s, "services_protected") == 0
 
 
-def test_recovery_ends_it(server):
-    s = server(config=GUARD.format("1h"))
+def test_recovery_ends_protection_mode(server):
+    s = server(config=PROTECTION.format("1h"))
     register_all(s)
-    wait_until(lambda: guard_text(s) is not None, what="the guard is on")
+    wait_until(lambda: ede_text(s) is not None, what="protection starts")
     wait_until(lambda: state(s, "web", "i9") == "lost")
     for i in range(N):
         assert s.call("REGISTER", "web", f"10.0.0.{i}", 80, "ID", f"i{i}", "TTL", 60)[0] == f"i{i}"
-    assert guard_text(s) is None and sorted(s.ask(WEB)) == ALL
+    assert ede_text(s) is None and sorted(s.ask(WEB)) == ALL
     s.wait_log('reason="no longer below protect_threshold"')
 
 
-def test_deregistration_of_all_is_an_empty_answer(server):
-    s = server(config=GUARD.format("1h"))
+def test_deregistration_bypasses_protection_mode(server):
+    s = server(config=PROTECTION.format("1h"))
     register_all(s)
-    wait_until(lambda: guard_text(s) is not None, what="the guard is on")
+    wait_until(lambda: ede_text(s) is not None, what="protection starts")
     for i in range(N):
         assert s.call("DEREGISTER", "web", f"i{i}") == 1
     assert s.ask(WEB) == [] and s.call("LIST", "web") == []
@@ -84,17 +84,17 @@ def test_deregistration_of_all_is_an_empty_answer(server):
     assert s.ask(WEB) == []
 
 
-def test_a_reload_switches_it_off(server):
-    s = server(config=GUARD.format("1h"))
+def test_reload_disables_protection_mode(server):
+    s = server(config=PROTECTION.format("1h"))
     register_all(s)
-    wait_until(lambda: guard_text(s) is not None, what="the guard is on")
-    s.write("rollcalld.conf", GUARD.format("1h").replace("= 50", "= 0"))
+    wait_until(lambda: ede_text(s) is not None, what="protection starts")
+    s.write("rollcalld.conf", PROTECTION.format("1h").replace("= 50", "= 0"))
     s.signal(signal.SIGHUP)
-    wait_until(lambda: s.ask(WEB) == [], what="it is off")
+    wait_until(lambda: s.ask(WEB) == [], what="protection mode ends")
     s.wait_log('reason="protect_threshold was set to 0"')
 
 
-def test_a_flapping_instance_is_held(server):
+def test_flapping_instance_is_suppressed(server):
     s = server(options={"health.flap_changes": 3, "health.flap_hold": 8})
     s.call("REGISTER", "web", "10.0.0.1", 80, "ID", "a", "TTL", 0, "CHECK", "ttl 1h")
     for _ in range(2):
@@ -105,7 +105,7 @@ def test_a_flapping_instance_is_held(server):
     assert re.search(r"^a .* held [1-8]s", s.cli("ls", "web").stdout, re.M)
     assert info(s, "flap_suppressions_total") == 1 and info(s, "state_held") == 1
     s.wait_log('new=held reason="flapping, consecutive suppression 1')
-    stays(lambda: s.ask(WEB) == [], 1.0, "it is not served while it is held")
-    wait_until(lambda: s.ask(WEB) == ["10.0.0.1"], what="the hold is over")
+    stays(lambda: s.ask(WEB) == [], 1.0, "the suppressed instance is not served")
+    wait_until(lambda: s.ask(WEB) == ["10.0.0.1"], what="flap suppression ends")
     s.call("REPORT", "web", "a", "CRITICAL")
     assert instance(s, "web", "a")["state_remaining"] in range(9, 17)  # twice as long

@@ -39,8 +39,8 @@ class Zone:
         return answer
 
 
-def becomes(s, service, *addresses, kind="A"):
-    wait_until(lambda: sorted(s.ask(s.name(service), kind)) == sorted(addresses), what=f"{service} to be {addresses}")
+def wait_for(s, service, *addresses, kind="A"):
+    wait_until(lambda: sorted(s.ask(s.name(service), kind)) == sorted(addresses), what=f"{service} has {addresses}")
 
 
 def listed(s, service):
@@ -48,7 +48,7 @@ def listed(s, service):
     return dict(zip(row[::2], row[1::2]))
 
 
-def test_however_it_is_registered(server):
+def test_host_names_work_with_every_registration_method(server):
     zone = Zone(db=["10.1.0.1", "10.1.0.2", "2001:db8::1"], api="api-1.example", web=["10.1.0.4"], job=["10.1.0.5"])
     zone.names["api-1.example"] = ["10.1.0.3"]
     with Upstream(zone) as u:
@@ -58,11 +58,11 @@ def test_however_it_is_registered(server):
         s.cli("register", "api", "api.example", 80)
         assert ask(s, "PUT", "/v1/agent/service/register",
                    '{"Name": "web", "Address": "web.example", "Port": 80}')[0] == 200
-        becomes(s, "db", "10.1.0.1", "10.1.0.2")
-        becomes(s, "db", "2001:db8::1", kind="AAAA")
-        becomes(s, "api", "10.1.0.3")
-        becomes(s, "web", "10.1.0.4")
-        becomes(s, "job", "10.1.0.5")
+        wait_for(s, "db", "10.1.0.1", "10.1.0.2")
+        wait_for(s, "db", "2001:db8::1", kind="AAAA")
+        wait_for(s, "api", "10.1.0.3")
+        wait_for(s, "web", "10.1.0.4")
+        wait_for(s, "job", "10.1.0.5")
         answer = s.query(s.name("db"), "SRV")
         assert [str(r) for r in answer.answer[0]] == ["0 1 5432 db-example-5432.db.service.local."]
         assert sorted(str(r) for records in answer.additional
@@ -76,51 +76,51 @@ def test_however_it_is_registered(server):
         assert node["ServiceAddress"] == "web.example"
 
 
-def test_it_follows_the_name(server):
+def test_address_changes_and_lookup_failures(server):
     zone = Zone(db=["10.1.0.1"])
     with Upstream(zone) as u:
         s = server(options={"forward.upstreams": u.address})
         s.call("REGISTER", "db", "db.example", 5432, "TTL", "1h")
-        becomes(s, "db", "10.1.0.1")
+        wait_for(s, "db", "10.1.0.1")
         u.behave = failed("SERVFAIL")
         wait_until(lambda: listed(s, "db")["unresolved"] == "no usable response from any name server",
                    what="a lookup has failed")
         assert s.ask("db.service.local") == ["10.1.0.1"] and s.call("INFO", "hosts")["names_unresolved"] == 1
         zone.names["db.example"] = ["10.1.0.2"]
         u.behave = zone
-        becomes(s, "db", "10.1.0.2")
+        wait_for(s, "db", "10.1.0.2")
         del zone.names["db.example"]
-        becomes(s, "db")
+        wait_for(s, "db")
         assert (listed(s, "db")["served"], listed(s, "db")["unresolved"]) == (0, "host name not found")
         assert "host name not found" in s.cli("ls", "db").stdout
         assert len(s.wait_log("event=host_unresolved")) == 2 and len(s.wait_log("event=host_resolved")) == 1
 
 
-def test_names_of_ours_are_refused(server):
+def test_in_zone_host_names_are_rejected(server):
     s = server(options={"dns.domain": "service.local, corp.example"})
     for name in ("web.service.local", "CORP.example"):
         with pytest.raises(redis.ResponseError, match="the name is in this server's own domain"):
             s.call("REGISTER", "api", name, 80)
 
 
-@pytest.mark.skipif(os.geteuid() != 0, reason="a name server in resolv.conf has port 53")
-def test_it_never_asks_itself(server):
+@pytest.mark.skipif(os.geteuid() != 0, reason="binding port 53 requires root")
+def test_server_never_queries_itself(server):
     """The only configured name server is the server itself, so the lookup fails without sending a query."""
     s = server(options={"forward.upstreams": "{folder}/resolv.conf, 127.0.0.64:53"}, dns="127.0.0.64:53",
                files={"resolv.conf": "nameserver 127.0.0.64\n"})
     s.call("REGISTER", "me", "localhost", 80)
-    becomes(s, "me", "127.0.0.1")
+    wait_for(s, "me", "127.0.0.1")
     queries = s.call("INFO", "dns")["queries"]
     s.call("REGISTER", "db", "db.example", 5432)
-    wait_until(lambda: listed(s, "db")["unresolved"], what="it is told")
+    wait_until(lambda: listed(s, "db")["unresolved"], what="the failure is reported")
     assert s.call("INFO", "dns")["queries"] == queries
 
 
-def test_checks_go_where_the_name_leads(server):
+def test_checks_use_the_resolved_address(server):
     with HttpTarget() as target, Upstream(Zone(web=["127.0.0.1"])) as u:
         s = server(options={"forward.upstreams": u.address})
         s.call("REGISTER", "web", "web.example", target.port, "CHECK", f"http://:{target.port}/ interval=100ms")
-        becomes(s, "web", "127.0.0.1")
+        wait_for(s, "web", "127.0.0.1")
         assert listed(s, "web")["state"] == "passing"
 
 
@@ -129,13 +129,13 @@ def test_upstreams_by_name(server):
     with Upstream(Zone(www=["10.2.0.1"], db=["10.1.0.1"])) as u:
         port = u.address.split(":")[1]
         s = server(options={"forward.upstreams": f"localhost:{port}", "forward example.upstreams": u.address})
-        wait_until(lambda: s.dns.rcode("www.test") == "NXDOMAIN", what="the upstream is known")
+        wait_until(lambda: s.dns.rcode("www.test") == "NXDOMAIN", what="the upstream's name is resolved")
         assert s.ask("www.example") == ["10.2.0.1"]
         s.call("REGISTER", "db", "db.example", 5432)
-        becomes(s, "db", "10.1.0.1")
+        wait_for(s, "db", "10.1.0.1")
 
 
-def test_answers_of_enemies(server):
+def test_hostile_responses(server):
     """Covers too many addresses, unusable addresses, CNAME loops and garbage. Only usable addresses are served."""
     def many(query):
         return Zone(x=[f"10.{i // 250}.{i % 250}.1" for i in range(3000)]
@@ -160,20 +160,20 @@ def test_answers_of_enemies(server):
             s = server(options={"forward.upstreams": u.address, "dns.max_answers": 100})
             s.call("REGISTER", "web", "x.example", 80)
             wait_until(lambda: listed(s, "web")["resolved"] or listed(s, "web")["unresolved"],
-                       what="the lookup is over")
-            becomes(s, "web", *expected)
+                       what="the lookup completes")
+            wait_for(s, "web", *expected)
             s.stop()
 
 
-def test_the_name_is_what_is_stored(server):
+def test_host_name_is_resolved_again_after_a_restart(server):
     zone = Zone(db=["10.1.0.1"])
     with Upstream(zone) as u:
         s = server(options={"forward.upstreams": u.address, "store.type": "sqlite", "store.path": "{folder}/db"})
         s.call("REGISTER", "db", "db.example", 5432, "TTL", 0)
-        becomes(s, "db", "10.1.0.1")
+        wait_for(s, "db", "10.1.0.1")
         zone.names["db.example"] = ["10.1.0.2"]
         s.restart()
-        becomes(s, "db", "10.1.0.2")
+        wait_for(s, "db", "10.1.0.2")
 
 
 def test_each_node_of_a_cluster_resolves(cluster):
@@ -181,7 +181,7 @@ def test_each_node_of_a_cluster_resolves(cluster):
         c = cluster(nodes=1, options={"forward.upstreams": one.address})
         c.add("other", options={"forward.upstreams": other.address})
         c[0].call("REGISTER", "db", "db.example", 5432)
-        becomes(c[0], "db", "10.1.0.1")
-        becomes(c[1], "db", "10.1.0.2")
+        wait_for(c[0], "db", "10.1.0.1")
+        wait_for(c[1], "db", "10.1.0.2")
         assert c[1].call("DEREGISTER", "db", "db-example-5432") == 1
-        becomes(c[0], "db")
+        wait_for(c[0], "db")

@@ -38,8 +38,8 @@ def addresses(s, service):
     return sorted(s.ask(f"{service}.service.local", "A"))
 
 
-def becomes(s, service, expected):
-    wait_until(lambda: addresses(s, service) == expected, what=f"{service} to be {expected}")
+def wait_for(s, service, expected):
+    wait_until(lambda: addresses(s, service) == expected, what=f"{service} has {expected}")
 
 
 def info(s):
@@ -59,7 +59,7 @@ def listed(s, service):
     return {row[1]: dict(zip(row[::2], row[1::2])) for row in rows}
 
 
-def test_files_are_served_from_the_first_question_on(site):
+def test_files_are_loaded_before_the_first_query(site):
     s = site({"web.json": text(web=[A, "[2001:db8::1]:80"]), "db.json": json.dumps(
         {"service": {"name": "db", "id": "d1", "address": "10.0.0.7", "port": 5432, "tags": ["main"],
                      "weights": {"passing": 3}}}), "notes.txt": "{", ".hidden.json": "{"})
@@ -73,14 +73,14 @@ def test_files_are_served_from_the_first_question_on(site):
 
 
 @pytest.mark.parametrize("write", [put, lambda path, content: path.write_text(content)])
-def test_a_change_holds_a_moment_later(site, write):
+def test_file_changes_take_effect(site, write):
     s = site({"web.json": text(web=[A])})
     write(s.services / "web.json", text(web=["10.0.0.6:80", "10.0.0.7:80"]))
-    becomes(s, "web", ["10.0.0.6", "10.0.0.7"])
+    wait_for(s, "web", ["10.0.0.6", "10.0.0.7"])
     write(s.services / "new.json", text(new=[A]))
-    becomes(s, "new", ["10.0.0.5"])
+    wait_for(s, "new", ["10.0.0.5"])
     (s.services / "web.json").unlink()
-    becomes(s, "web", [])
+    wait_for(s, "web", [])
     assert addresses(s, "new") == ["10.0.0.5"]
     s.wait_log("file=web.json status=removed")
 
@@ -92,33 +92,33 @@ def test_changes_are_watched(site):
     for i in range(8):
         begin = time.monotonic()
         put(s.services / "web.json", text(web=[f"10.0.0.{i + 6}:80"]))
-        becomes(s, "web", [f"10.0.0.{i + 6}"])
+        wait_for(s, "web", [f"10.0.0.{i + 6}"])
         waited_s.append(time.monotonic() - begin)
     assert min(waited_s[1:]) < 3, waited_s
 
 
-def test_a_broken_file_keeps_what_it_said(site):
+def test_invalid_file_keeps_its_last_valid_contents(site):
     s = site({"web.json": text(web=[A]), "x.json": text(x=[A])})
     put(s.services / "web.json", '{"services": {\n"web": ["10.0.0.6:80",\n"10.0.0.7:port"]}}')
     s.wait_log('reason="web.json:3: services.web[1]: invalid port \\"port\\": expected a number from 0 to 65535" '
                'impact="the file\'s last valid contents remain in effect"')
     put(s.services / "x.json", text(x=["10.0.0.9:1"]))
-    becomes(s, "x", ["10.0.0.9"])
+    wait_for(s, "x", ["10.0.0.9"])
     assert addresses(s, "web") == ["10.0.0.5"]
     assert info(s) == (2, 1, 2)
     put(s.services / "web.json", text(web=["10.0.0.6:80"]))
-    becomes(s, "web", ["10.0.0.6"])
+    wait_for(s, "web", ["10.0.0.6"])
     assert info(s) == (2, 0, 2)
 
 
-def test_a_file_that_is_wrong_at_the_start_is_said_and_others_are_served(site):
+def test_invalid_file_at_startup_is_logged_and_ignored(site):
     s = site({"web.json": text(web=[A]), "bad.json": '{"services": [{"nmae": "x"}]}'})
     assert addresses(s, "web") == ["10.0.0.5"]
     s.wait_log('bad.json:1: services[0].nmae: unknown key in a service; did you mean \\"name\\"?" '
                'impact="the file is ignored"')
 
 
-def test_minus_t_refuses_what_a_start_only_tells(site):
+def test_config_check_rejects_invalid_files(site):
     s = site({"web.json": text(web=[A])})
     command = [*s.command, "-t"]
     assert subprocess.run(command, capture_output=True, timeout=TIMEOUT_S).returncode == 0
@@ -132,40 +132,40 @@ def test_minus_t_refuses_what_a_start_only_tells(site):
     assert "z.json:1: instance \"10-0-0-5-8080\" of service \"web\" is already defined in web.json:1" in done.stderr
 
 
-def test_a_folder_that_comes_goes_and_comes_again(site):
+def test_directory_is_removed_and_recreated(site):
     s = site({"web.json": text(web=[A])})
     shutil.rmtree(s.services)
-    becomes(s, "web", [])
+    wait_for(s, "web", [])
     s.wait_log("event=services_dir")
     s.services.mkdir()
     put(s.services / "web.json", text(web=["10.0.0.6:80"]))
-    becomes(s, "web", ["10.0.0.6"])
+    wait_for(s, "web", ["10.0.0.6"])
     # Replace the directory by renaming another one.
     other = s.services.with_name("other")
     other.mkdir()
     (other / "web.json").write_text(text(web=["10.0.0.7:80"]))
     s.services.rename(s.services.with_name("old"))
     other.rename(s.services)
-    becomes(s, "web", ["10.0.0.7"])
+    wait_for(s, "web", ["10.0.0.7"])
     put(s.services / "web.json", text(web=["10.0.0.8:80"]))
-    becomes(s, "web", ["10.0.0.8"])
+    wait_for(s, "web", ["10.0.0.8"])
 
 
-def test_a_volume_of_kubernetes_is_swapped(site):
+def test_kubernetes_volume_swap(site):
     s = site()
     for version, address in (("..1", "10.0.0.1:80"), ("..2", "10.0.0.2:80")):
         (s.services / version).mkdir()
         (s.services / version / "web.json").write_text(text(web=[address]))
     (s.services / "..data").symlink_to("..1")
     (s.services / "web.json").symlink_to("..data/web.json")
-    becomes(s, "web", ["10.0.0.1"])
+    wait_for(s, "web", ["10.0.0.1"])
     (s.services / "..tmp").symlink_to("..2")
     (s.services / "..tmp").rename(s.services / "..data")
     shutil.rmtree(s.services / "..1")
-    becomes(s, "web", ["10.0.0.2"])
+    wait_for(s, "web", ["10.0.0.2"])
 
 
-def test_a_file_that_cannot_be_read_keeps_what_it_said(site):
+def test_unreadable_file_keeps_its_last_valid_contents(site):
     s = site({"web.json": text(web=[A])})
     (s.services / "web.json").unlink()
     (s.services / "web.json").mkdir()  # a directory fails even for root
@@ -173,21 +173,21 @@ def test_a_file_that_cannot_be_read_keeps_what_it_said(site):
     assert addresses(s, "web") == ["10.0.0.5"]
     assert info(s) == (1, 1, 1)
     (s.services / "web.json").rmdir()
-    becomes(s, "web", [])
+    wait_for(s, "web", [])
 
 
-def test_of_two_files_the_first_by_name_has_an_instance(site):
+def test_first_file_by_name_wins_a_duplicate_id(site):
     s = site({"b.json": text(web=[{"id": "x", "address": "10.0.0.2", "port": 1}])})
     put(s.services / "a.json", text(web=[{"id": "x", "address": "10.0.0.1", "port": 1}]))
-    becomes(s, "web", ["10.0.0.1"])
+    wait_for(s, "web", ["10.0.0.1"])
     s.wait_log("is already defined in a.json:1, which takes precedence\" impact=\"the rest of the file is applied\"")
     assert info(s) == (2, 1, 1)
     (s.services / "a.json").unlink()
-    becomes(s, "web", ["10.0.0.2"])
+    wait_for(s, "web", ["10.0.0.2"])
     assert info(s) == (1, 0, 1)
 
 
-def test_hangup_reads_them_again_with_the_new_options(server, tmp_path):
+def test_sighup_rereads_files_with_the_new_options(server, tmp_path):
     (tmp_path / "one").mkdir()
     (tmp_path / "two").mkdir()
     (tmp_path / "one" / "web.json").write_text(json.dumps({"service": {"name": "web", "port": 80}}))
@@ -197,19 +197,19 @@ def test_hangup_reads_them_again_with_the_new_options(server, tmp_path):
     assert addresses(s, "web") == ["10.0.0.1"]
     s.write("rollcalld.conf", config.format(tmp_path / "one", "10.0.0.2"))
     s.signal(signal.SIGHUP)
-    becomes(s, "web", ["10.0.0.2"])
+    wait_for(s, "web", ["10.0.0.2"])
     s.write("rollcalld.conf", config.format(tmp_path / "two", "10.0.0.2"))
     s.signal(signal.SIGHUP)
-    becomes(s, "web", ["10.0.0.9"])
+    wait_for(s, "web", ["10.0.0.9"])
     put(tmp_path / "two" / "web.json", text(web=["10.0.0.8:80"]))
-    becomes(s, "web", ["10.0.0.8"])
+    wait_for(s, "web", ["10.0.0.8"])
 
 
-def test_the_file_wins_over_who_registers(site):
+def test_file_takes_precedence_over_registration(site):
     s = site()
     s.call("REGISTER", "web", "10.0.0.1", 80, "ID", "x", "TTL", "30")
     put(s.services / "web.json", text(web=[{"id": "x", "address": "10.0.0.2", "port": 80}]))
-    becomes(s, "web", ["10.0.0.2"])
+    wait_for(s, "web", ["10.0.0.2"])
     for words in (("REGISTER", "web", "10.0.0.1", 80, "ID", "x"), ("DEREGISTER", "web", "x")):
         with pytest.raises(redis.ResponseError, match="is defined by web.json: change it there"):
             s.call(*words)
@@ -220,13 +220,13 @@ def test_the_file_wins_over_who_registers(site):
     s.call("DRAIN", "web", "x", "OFF")
     assert addresses(s, "web") == ["10.0.0.2"]
     (s.services / "web.json").unlink()
-    becomes(s, "web", [])
+    wait_for(s, "web", [])
     s.call("REGISTER", "web", "10.0.0.1", 80, "ID", "x")
     assert addresses(s, "web") == ["10.0.0.1"]
     assert "file" not in listed(s, "web")["x"]
 
 
-def test_a_keeper_lives_with_the_file(site):
+def test_run_accepts_only_a_matching_static_instance(site):
     s = site({"web.json": text(web=[{"id": "x", "address": "127.0.0.1", "port": 80}])})
     run = ["run", "--service", "web", "--id", "x", "-a", "127.0.0.1", "--wait-port", "0"]
     done = s.cli(*run, "-p", 80, "--", "true")
@@ -236,7 +236,7 @@ def test_a_keeper_lives_with_the_file(site):
     assert done.returncode == 1 and "is defined by web.json" in done.stderr
 
 
-def test_a_static_name_wins(site, tmp_path):
+def test_static_name_wins(site, tmp_path):
     zone = tmp_path / "zone"
     zone.write_text("$TTL 60\nweb A 192.0.2.1\n")
     s = site({"web.json": text(web=[A], api=[A])}, **{"dns.zone_file": str(zone)})
@@ -246,7 +246,7 @@ def test_a_static_name_wins(site, tmp_path):
     assert info(s) == (1, 1, 1)
 
 
-def test_instances_of_files_are_checked(site):
+def test_static_instances_are_health_checked(site):
     s = site({"web.json": json.dumps({"service": {"name": "web", "id": "x", "address": "127.0.0.1", "port": 1,
                                                   "check": {"ttl": "10s",
                                                             "deregister_critical_service_after": "1s"}}})})
@@ -256,7 +256,7 @@ def test_instances_of_files_are_checked(site):
     s.wait_log("automatic removal (deregister_critical_service_after) is ignored")
 
 
-def test_the_sample_is_good(server, tmp_path):
+def test_sample_files_are_valid(server, tmp_path):
     source = source_path("contrib", FOLDER)
     folder = tmp_path / FOLDER
     shutil.copytree(source, folder)

@@ -11,7 +11,7 @@ KILLS = 20
 
 
 @pytest.mark.seconds(300)
-def test_kills():
+def test_acknowledged_writes_survive_sigkill():
     number = choose_seed()
     seen = verify(Kills(random.Random(number), RATE), number, KILLS)
     assert seen["refused"] == 0

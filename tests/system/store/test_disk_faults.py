@@ -61,10 +61,10 @@ def is_refused(reply):
     return isinstance(reply, Error) and reply.startswith("UNAVAILABLE")
 
 
-def again(server, *words):
+def retry(server, *words):
     """Retries a command until it succeeds."""
     return wait_until(lambda: not isinstance(reply := call(server, *words), Error) and [reply],
-                      what=f"{words} is taken")[0]
+                      what=f"{words} is accepted")[0]
 
 
 # ── transient faults ──
@@ -73,7 +73,7 @@ def again(server, *words):
                          [("write", errno.EIO), ("write", errno.ENOSPC), ("write", errno.EROFS), ("write", SHORT),
                           ("sync", errno.EIO), ("sync", errno.ENOSPC)],
                          ids=lambda v: v if isinstance(v, str) else errno.errorcode.get(v, "short"))
-def test_writes_are_refused_and_everything_else_goes_on(faulty, op, error):
+def test_disk_fault_rejects_only_writes(faulty, op, error):
     s, disk = faulty
     before = call(s, "LIST", "web")[0]
     revision = s.redis().info("registry")["revision"]
@@ -92,8 +92,8 @@ def test_writes_are_refused_and_everything_else_goes_on(faulty, op, error):
     assert [f for f, g in zip(after[0], before) if f != g and not isinstance(f, int)] == []
     assert s.redis().info("registry")["revision"] == revision
     disk.heal()
-    again(s, "REGISTER", "web", "10.0.0.2", 80, "ID", "b", "TTL", "10m")
-    assert again(s, "REGISTER", "web", "10.0.0.9", 99, "ID", "a", "TTL", "10m")[2] > revision
+    retry(s, "REGISTER", "web", "10.0.0.2", 80, "ID", "b", "TTL", "10m")
+    assert retry(s, "REGISTER", "web", "10.0.0.9", 99, "ID", "a", "TTL", "10m")[2] > revision
     assert call(s, "DRAIN", "web", "b") > 0
     s.kill()
     s.expected_status = 0
@@ -102,7 +102,7 @@ def test_writes_are_refused_and_everything_else_goes_on(faulty, op, error):
     assert [instance(s, "web", i)["state"] for i in "ab"] == ["passing", "draining"]
 
 
-def test_a_refused_registration_leaves_no_service(faulty):
+def test_refused_registration_leaves_no_service(faulty):
     s, disk = faulty
     disk.fail("sync", errno.EIO)
     assert is_refused(call(s, "REGISTER", "other", "10.0.0.2", 80))
@@ -110,7 +110,7 @@ def test_a_refused_registration_leaves_no_service(faulty):
     assert s.query("other.service.local", "A").rcode() == 3
 
 
-def test_a_pipeline_is_refused_as_a_whole_and_in_order(faulty):
+def test_pipelined_writes_are_rejected_in_order(faulty):
     s, disk = faulty
     disk.fail("write", errno.ENOSPC)
     with RespClient((s.registry_host, s.registry_port)) as c:
@@ -120,11 +120,11 @@ def test_a_pipeline_is_refused_as_a_whole_and_in_order(faulty):
         replies = [c.read() for _ in range(400)]
     assert all(map(is_refused, replies[::2])) and replies[1::2] == [600] * 200
     disk.heal()
-    again(s, "REGISTER", "many", "10.1.0.1", 80, "ID", "i1")
+    retry(s, "REGISTER", "many", "10.1.0.1", 80, "ID", "i1")
     assert len(call(s, "LIST", "many")) == 1
 
 
-def test_leases_end_while_the_disk_fails(faulty):
+def test_leases_expire_during_a_disk_fault(faulty):
     """An expired instance leaves DNS immediately, and is deleted once the disk recovers."""
     s, disk = faulty
     call(s, "REGISTER", "web", "10.0.0.2", 80, "ID", "b", "TTL", "3s")
@@ -136,7 +136,7 @@ def test_leases_end_while_the_disk_fails(faulty):
     wait_until(lambda: instance(s, "web", "b") is None)
 
 
-def test_a_slow_disk_holds_up_writes_and_nothing_else(faulty):
+def test_slow_disk_delays_only_writes(faulty):
     s, disk = faulty
     disk.slow("sync", 3)
     replies = []
@@ -151,7 +151,7 @@ def test_a_slow_disk_holds_up_writes_and_nothing_else(faulty):
     disk.heal()
 
 
-def test_a_disk_that_hangs_keeps_nobody_in_the_answers(faulty):
+def test_hung_disk_does_not_keep_dead_instances_in_dns(faulty):
     """Registrations block, but lease expiry and failed checks take effect within seconds."""
     s, disk = faulty
     with HttpTarget() as target:
@@ -165,7 +165,7 @@ def test_a_disk_that_hangs_keeps_nobody_in_the_answers(faulty):
         writer = threading.Thread(target=lambda: replies.append(call(s, "REGISTER", "web", "10.0.0.4", 80, "ID",
                                                                      "new")))
         writer.start()
-        wait_until(lambda: s.ask(NAME, "A") == ["10.0.0.1"], what="the dead to leave the answers")
+        wait_until(lambda: s.ask(NAME, "A") == ["10.0.0.1"], what="the dead instances leave DNS")
         assert not replies and (state(s, "web", "ends"), state(s, "web", "fails")) == ("lost", "critical")
         assert "disk I/O is stalled" in s.call("INFO", "store")["store_failing"]
         disk.heal()
@@ -179,7 +179,7 @@ def test_a_disk_that_hangs_keeps_nobody_in_the_answers(faulty):
         assert [instance_id(x) for x in call(s, "LIST", "web")] == ["a", "fails", "new"]
 
 
-def test_faults_while_it_starts(faulty):
+def test_disk_fault_at_startup(faulty):
     """The server exits with an error message and leaves the database intact."""
     s, disk = faulty
     s.stop()
@@ -210,7 +210,7 @@ def test_power_failures():
     assert seen["sectors lost"] > 0
 
 
-class Worst:
+class WorstCase:
     """A worst-case random generator, with which all unsynced data is lost."""
 
     @staticmethod
@@ -222,21 +222,21 @@ class Worst:
         return sizes[0]  # the file keeps its new size but not the data
 
 
-def test_a_failed_sync_takes_no_later_write_with_it():
+def test_failed_sync_does_not_lose_later_writes():
     """A failed sync permanently loses the preceding unsynced writes, such as the liveness timestamp. Later commits must
     not depend on them."""
     server, disk = faulty_server(seed=1, keeps_synced=True)
     with running(server) as s:
         s.call("REGISTER", "web", "10.0.0.1", 80, "ID", "a", "TTL", "10m")
         written = disk.calls("write")
-        wait_until(lambda: disk.calls("write") > written, what="the mark of being alive is written")
+        wait_until(lambda: disk.calls("write") > written, what="the liveness timestamp is written")
         disk.fail("sync", errno.EIO)
         assert is_refused(call(s, "REGISTER", "web", "10.0.0.2", 80, "ID", "b", "TTL", "10m"))
         disk.heal()
-        again(s, "REGISTER", "web", "10.0.0.3", 80, "ID", "c", "TTL", "10m")
+        retry(s, "REGISTER", "web", "10.0.0.3", 80, "ID", "c", "TTL", "10m")
         s.kill()
         s.expected_status = 0
-        disk.cut_power(Worst)
+        disk.cut_power(WorstCase)
         s.start()
         assert [instance_id(x) for x in call(s, "LIST", "web")] == ["a", "c"]
 
@@ -264,7 +264,7 @@ def small_disk(tmp_path):
     folder.mkdir()
     if os.geteuid() != 0 or subprocess.run(["mount", "-t", "tmpfs", "-o", "size=1m", "rollcall-test", folder],
                                            capture_output=True, check=False).returncode != 0:
-        pytest.skip("a small file system cannot be mounted here: that needs root")
+        pytest.skip("mounting a tmpfs requires root")
     yield folder
     subprocess.run(["umount", "-l", folder], check=True)
 
@@ -276,23 +276,23 @@ def fill(path):
             pass
 
 
-def test_a_full_disk(small_disk):
+def test_full_disk(small_disk):
     with running(new_server(options={"store.path": f"{small_disk}/registry.db"})) as s:
         s.call("REGISTER", "web", "10.0.0.1", 80, "ID", "a")
         fill(small_disk / "filler")
-        taken, reply = [], None
-        while not is_refused(reply) and len(taken) < 5000:
-            reply = call(s, "REGISTER", "many", "10.1.0.1", 80, "ID", f"i{len(taken)}", "META", "k", "v" * 200)
+        accepted, reply = [], None
+        while not is_refused(reply) and len(accepted) < 5000:
+            reply = call(s, "REGISTER", "many", "10.1.0.1", 80, "ID", f"i{len(accepted)}", "META", "k", "v" * 200)
             if not isinstance(reply, Error):
-                taken.append(reply[0])
+                accepted.append(reply[0])
         assert is_refused(reply), reply
         assert s.ask(NAME, "A") == ["10.0.0.1"] and call(s, "RENEW", "web", "a") == LEASE_S
         os.unlink(small_disk / "filler")
-        taken.append(again(s, "REGISTER", "many", "10.1.0.1", 80, "ID", "after")[0])
+        accepted.append(retry(s, "REGISTER", "many", "10.1.0.1", 80, "ID", "after")[0])
         s.kill()
         s.expected_status = 0
         s.start()
-        assert [instance_id(x) for x in call(s, "LIST", "many")] == taken
+        assert [instance_id(x) for x in call(s, "LIST", "many")] == accepted
         assert s.ask(NAME, "A") == ["10.0.0.1"]
 
 
@@ -300,22 +300,22 @@ def instance_id(item):
     return dict(zip(item[::2], item[1::2]))["id"]
 
 
-def test_a_start_on_a_full_disk(small_disk):
+def test_start_on_a_full_disk(small_disk):
     """The database exists, but there is no space for its WAL and shared memory files."""
     path = f"{small_disk}/registry.db"
-    with running_without_end(new_server(options={"store.path": path})) as s:
+    with running_without_cleanup(new_server(options={"store.path": path})) as s:
         s.call("REGISTER", "web", "10.0.0.1", 80)
     fill(small_disk / "filler")
     try:
         start_fails(s, f"{path}: no space left on the disk")
         os.unlink(small_disk / "filler")
-        with running_without_end(s):
+        with running_without_cleanup(s):
             assert s.ask(NAME, "A") == ["10.0.0.1"]
     finally:
         s.clean()
 
 
-def test_a_read_only_disk(small_disk):
+def test_read_only_disk(small_disk):
     path = f"{small_disk}/registry.db"
     with running(new_server(options={"store.path": path})) as s:
         s.call("REGISTER", "web", "10.0.0.1", 80)
@@ -328,7 +328,7 @@ def test_a_read_only_disk(small_disk):
         subprocess.run(["mount", "-o", "remount,rw", small_disk], check=True)
 
 
-def test_a_folder_that_is_not_there():
+def test_missing_directory_fails_startup():
     s = new_server(options={"store.path": "{folder}/missing/too/registry.db"})
     try:
         start_fails(s, s.path("missing/too/registry.db"))
@@ -347,29 +347,29 @@ def not_a_database(path):
         f.write(b"[server]\nworkers = 1\n" * 500)
 
 
-def of_somebody_else(path):
+def other_schema(path):
     os.unlink(path)
     with contextlib.closing(sqlite3.connect(path)) as db, db:
         db.execute("CREATE TABLE addresses (name TEXT)")
         db.execute("INSERT INTO addresses VALUES ('not ours')")
 
 
-def of_a_later_version(path):
+def newer_version(path):
     with contextlib.closing(sqlite3.connect(path)) as db, db:
         version = db.execute("PRAGMA user_version").fetchone()[0]
         assert version > 0
         db.execute(f"PRAGMA user_version = {version + 1}")
 
 
-@pytest.mark.parametrize("spoil", [corrupt, not_a_database, of_somebody_else, of_a_later_version])
-def test_a_file_that_is_not_ours(spoil):
+@pytest.mark.parametrize("damage", [corrupt, not_a_database, other_schema, newer_version])
+def test_invalid_database_fails_startup(damage):
     """The error names the file, and the file is not modified."""
     s = new_server()
     path = s.path("registry.db")
     try:
-        with running_without_end(s):
+        with running_without_cleanup(s):
             s.call("REGISTER", "web", "10.0.0.1", 80)
-        spoil(path)
+        damage(path)
         with open(path, "rb") as f:
             before = f.read()
         start_fails(s, path)
@@ -380,12 +380,12 @@ def test_a_file_that_is_not_ours(spoil):
 
 
 @contextlib.contextmanager
-def running_without_end(server):
+def running_without_cleanup(server):
     yield server.start()
     server.stop()
 
 
-def test_a_second_server_on_the_same_file():
+def test_second_server_on_the_same_file():
     first = new_server()
     second = new_server(options={"store.path": first.path("registry.db")})
     with running(first):

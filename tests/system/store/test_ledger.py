@@ -15,7 +15,7 @@ from ledger import DELETE, DRAIN, PUT, Ledger
 KEY = ("web", "a")
 
 
-def book(*ops, answered):
+def make_ledger(*ops, answered):
     """A ledger in which the first `answered` of the ops were acknowledged."""
     ledger = Ledger()
     for op in ops:
@@ -32,7 +32,7 @@ def violations(ledger, found):
 
 # ── ledger ──
 
-@pytest.mark.parametrize("ops, answered, found, is_right", [
+@pytest.mark.parametrize("ops, answered, found, is_valid", [
     ([(PUT, 1)], 1, {KEY: (1, False)}, True),
     ([(PUT, 1)], 1, {}, False),                                      # an acknowledged registration is lost
     ([(PUT, 1), (PUT, 2)], 2, {KEY: (1, False)}, False),              # an outdated version
@@ -48,12 +48,12 @@ def violations(ledger, found):
     ([(PUT, 1)], 1, {KEY: "half of version 1"}, False),
     ([(PUT, 1)], 1, {KEY: (1, False), ("web", "b"): (7, False)}, False),  # an instance that was never registered
 ])
-def test_what_may_be_there_after_a_crash(ops, answered, found, is_right):
-    assert (violations(book(*ops, answered=answered), found) == []) == is_right
+def test_allowed_states_after_a_crash(ops, answered, found, is_valid):
+    assert (violations(make_ledger(*ops, answered=answered), found) == []) == is_valid
 
 
-def test_a_refused_op_may_come_back_only_before_the_next_commit():
-    ledger = book((PUT, 1), (PUT, 2), answered=1)
+def test_rejected_write_may_reappear_only_before_the_next_commit():
+    ledger = make_ledger((PUT, 1), (PUT, 2), answered=1)
     ledger.refused(KEY)
     assert ledger.allowed(ledger.entries[KEY]) == {(1, False), (2, False)}
     ledger.sent(("web", "b"), (PUT, 3))
@@ -61,23 +61,23 @@ def test_a_refused_op_may_come_back_only_before_the_next_commit():
     assert violations(ledger, {KEY: (2, False), ("web", "b"): (3, False)})
 
 
-def test_an_answer_without_a_write_ends_no_doubt():
-    ledger = book((PUT, 1), (DELETE,), answered=0)
+def test_no_op_acknowledgment_leaves_the_outcome_unknown():
+    ledger = make_ledger((PUT, 1), (DELETE,), answered=0)
     ledger.refused(KEY)
     ledger.acknowledged(KEY, found_one=False)
     assert ledger.allowed(ledger.entries[KEY]) == {None, (1, False)}
 
 
-def test_on_a_disk_that_fails_one_may_have_been_refused_unheard():
+def test_unacknowledged_write_may_have_been_rejected():
     ops = [(PUT, 1), (PUT, 2), (DRAIN, True)]
-    assert violations(book(*ops, answered=1), {KEY: (1, True)})
-    unsure = book(*ops, answered=1)
+    assert violations(make_ledger(*ops, answered=1), {KEY: (1, True)})
+    unsure = make_ledger(*ops, answered=1)
     unsure.may_refuse = True
     assert not violations(unsure, {KEY: (1, True)})
 
 
-def test_what_was_found_counts_from_then_on():
-    ledger = book((PUT, 1), (PUT, 2), answered=1)
+def test_recovered_state_becomes_the_baseline():
+    ledger = make_ledger((PUT, 1), (PUT, 2), answered=1)
     assert not violations(ledger, {KEY: (2, False)})
     assert violations(ledger, {KEY: (1, False)})
 
@@ -98,20 +98,20 @@ def test_revisions_do_not_repeat():
     assert len(ledger.violations) == 3
 
 
-def test_a_server_that_says_it_had_what_it_had_not():
-    ledger = book((PUT, 1), (DELETE,), answered=1)
+def test_wrong_deregister_reply_is_detected():
+    ledger = make_ledger((PUT, 1), (DELETE,), answered=1)
     ledger.acknowledged(KEY, found_one=False)
     assert len(ledger.violations) == 1
 
 
-def test_a_mixture_of_two_descriptions_is_seen():
+def test_mixture_of_two_versions_is_detected():
     item = {"id": "a", "state": "passing", **store_load.description(7)[1]}
     item["meta"] = [x for pair in item["meta"].items() for x in pair]
     assert store_load.state_of(item) == (7, False)
     assert "half of version 7" in store_load.state_of({**item, "port": store_load.description(8)[1]["port"]})
 
 
-def test_replies_in_pieces():
+def test_fragmented_replies():
     data = b"*3\r\n$1\r\na\r\n:30\r\n:17\r\n-UNAVAILABLE no\r\n"
     whole, end = store_load.parse(data, 0)
     assert whole == ["a", 30, 17] and store_load.parse(data, end) == ("UNAVAILABLE no", len(data))
@@ -160,7 +160,7 @@ def writer(disk):
     process.communicate()
 
 
-def test_faults_come_and_go(disk, writer):
+def test_faults_are_injected_and_cleared(disk, writer):
     assert writer("write", 0, "a") == "4096" and disk.calls("write") == 1
     disk.fail("write", errno.ENOSPC)
     assert writer("write", 0, "a") == str(errno.ENOSPC)
@@ -174,7 +174,7 @@ def test_faults_come_and_go(disk, writer):
     assert (disk.faults("write"), disk.faults("sync"), disk.calls("sync")) == (2, 1, 3)
 
 
-def test_a_power_failure_takes_what_was_not_synced(disk, writer):
+def test_power_failure_loses_unsynced_data(disk, writer):
     for n in range(8):
         writer("write", n, "a")
     assert writer("sync") == "None"

@@ -34,7 +34,7 @@ def age(server, seconds):
         db.execute("UPDATE server SET alive_ms = alive_ms - ?1, boot_ms = boot_ms - ?1", (seconds * 1000,))
 
 
-def come_back(server, after_s=0, kill=False):
+def restart(server, after_s=0, kill=False):
     if kill:
         server.kill()
         server.process = None
@@ -65,15 +65,15 @@ def checked(store_server):
 
 
 @pytest.mark.parametrize("kill", [False, True])
-def test_passing_before_is_served_by_the_first_answer(checked, kill):
+def test_passing_instances_are_served_immediately(checked, kill):
     s, target = checked
-    come_back(s, LEASE_S // 2, kill)
+    restart(s, LEASE_S // 2, kill)
     assert sorted(s.ask(NAME, "A")) == ["10.0.0.1", "10.0.0.2"]
     assert target.counts == {200: 2}, "a check was answered after the restart"
     assert [r["state"] for r in rows(s)] == ["passing", "passing"]
 
 
-def test_a_check_that_fails_after_a_restart_takes_it_out(checked):
+def test_failing_check_overrides_the_restored_state(checked):
     """A restored instance becomes critical after `fall` failures, like any other."""
     s, target = checked
     s.call("REGISTER", "web", "10.0.0.3", 80, "ID", "c", "CHECK",
@@ -81,56 +81,56 @@ def test_a_check_that_fails_after_a_restart_takes_it_out(checked):
     target.delay.set()
     wait_until(lambda: state(s, "web", "c") == "passing")
     target.status = 500
-    come_back(s)
+    restart(s)
     wait_until(lambda: state(s, "web", "c") == "critical")
 
 
-def test_an_absence_longer_than_the_lease_starts_anew(checked):
+def test_downtime_longer_than_the_lease_resets_health(checked):
     s, target = checked
-    come_back(s, LEASE_S + 1)
+    restart(s, LEASE_S + 1)
     assert s.ask(NAME, "A") == []
     assert [(r["id"], r["state"]) for r in rows(s)] == [("a", "starting"), ("b", "starting")]
     target.delay.set()
     wait_until(lambda: sorted(s.ask(NAME, "A")) == ["10.0.0.1", "10.0.0.2"])
 
 
-def test_the_lease_of_each_decides(checked):
+def test_downtime_is_compared_with_each_lease(checked):
     s, target = checked
     s.call("REGISTER", "web", "10.0.0.2", 80, "ID", "b", "TTL", "10m", "CHECK",
            f"http://127.0.0.1:{target.port}/ interval=10m timeout=10m")
     assert state(s, "web", "b") == "passing"
-    come_back(s, LEASE_S + 1)
+    restart(s, LEASE_S + 1)
     assert s.ask(NAME, "A") == ["10.0.0.2"]
 
 
-def test_critical_starts_anew(store_server):
+def test_critical_instance_is_reset_to_starting(store_server):
     s = store_server
     s.call("REGISTER", "web", "10.0.0.1", 80, "ID", "bad", "CHECK", "ttl 1h")
     s.call("REGISTER", "web", "10.0.0.2", 80, "ID", "warned", "CHECK", "ttl 1h")
     s.call("REPORT", "web", "bad", "CRITICAL", "out of memory")
     s.call("REPORT", "web", "warned", "WARNING")
     assert s.ask(NAME, "A") == ["10.0.0.2"]
-    come_back(s)
+    restart(s)
     assert {r["id"]: r["state"] for r in rows(s)} == {"bad": "starting", "warned": "warning"}
     assert s.ask(NAME, "A") == ["10.0.0.2"]
     assert check(s, "web", "bad")[0] == "none"
 
 
-def test_what_a_check_decided_last_is_what_counts(store_server):
+def test_latest_health_state_is_restored(store_server):
     """Changes of state are stored, too."""
     s = store_server
     s.call("REGISTER", "web", "10.0.0.1", 80, "ID", "a", "CHECK", "ttl 1h")
     for word in ("PASSING", "CRITICAL"):
         s.call("REPORT", "web", "a", word)
-    come_back(s, kill=True)
+    restart(s, kill=True)
     assert s.ask(NAME, "A") == []
     s.call("REPORT", "web", "a", "PASSING")
-    come_back(s, kill=True)
+    restart(s, kill=True)
     assert s.ask(NAME, "A") == ["10.0.0.1"]
 
 
 @pytest.mark.parametrize("kill", [False, True])
-def test_what_stays_as_it_was(store_server, kill):
+def test_registry_contents_are_preserved(store_server, kill):
     s = store_server
     words = ["WEIGHT", 7, "PRIORITY", 3, "TAG", "blue", "TAG", "v 2", "META", "k", "a=b \u00fc\n\"x\"", "META", "empty",
              "", "PORT", "metrics", "9100", "PORT", "log", "514/udp", "TTL", "10m"]
@@ -145,7 +145,7 @@ def test_what_stays_as_it_was(store_server, kill):
     before, full = rows(s), rows(s, "web-1")
     services = [x[1] for x in s.call("LIST")]
     revision = s.redis().info("registry")["revision"]
-    come_back(s, LEASE_S // 2, kill)
+    restart(s, LEASE_S // 2, kill)
     assert s.redis().info("registry")["revision"] >= revision
     assert [x[1] for x in s.call("LIST")] == services == ["Web_1", "web"]
     shown = ("id", "address", "port", "state", "weight", "priority", "tags", "meta", "ports", "lease", "checks")
@@ -162,17 +162,17 @@ def test_what_stays_as_it_was(store_server, kill):
     assert s.call("DRAIN", "web", "i3", "OFF") == 0 and state(s, "web", "i3") == "passing"
 
 
-def test_draining_and_permanent_ones_after_a_long_absence(store_server):
+def test_draining_and_permanent_instances_survive_long_downtime(store_server):
     s = store_server
     s.call("REGISTER", "web", "10.0.0.1", 80, "ID", "forever", "TTL", 0)
     s.call("REGISTER", "web", "10.0.0.2", 80, "ID", "draining")
     s.call("DRAIN", "web", "draining")
-    come_back(s, 86400)
+    restart(s, 86400)
     assert [(r["id"], r["state"]) for r in rows(s)] == [("forever", "passing"), ("draining", "draining")]
     assert s.ask(NAME, "A") == ["10.0.0.1"]
 
 
-def test_a_hold_ends_by_the_clock(store_server):
+def test_reregistration_block_uses_wall_clock_time(store_server):
     """Downtime counts towards the duration of the block."""
     s = store_server
     s.call("REGISTER", "web", "10.0.0.1", 80, "ID", "a")
@@ -184,29 +184,29 @@ def test_a_hold_ends_by_the_clock(store_server):
     assert s.call("REGISTER", "web", "10.0.0.1", 80, "ID", "a")[0] == "a"
 
 
-def test_leases_that_nobody_renews_end_after_a_restart(store_server):
+def test_unrenewed_leases_expire_after_a_restart(store_server):
     s = store_server
     s.call("REGISTER", "web", "10.0.0.1", 80, "ID", "a", "TTL", "4s")
-    come_back(s)
+    restart(s)
     assert s.ask(NAME, "A") == ["10.0.0.1"] and 1 <= instance(s, "web", "a")["remaining"] <= 4
     wait_until(lambda: instance(s, "web", "a") is None)
-    come_back(s)
+    restart(s)
     assert instance(s, "web", "a") is None
 
 
-def test_revisions_go_on_when_nothing_is_left(store_server):
+def test_revision_is_preserved_with_an_empty_registry(store_server):
     s = store_server
     s.call("REGISTER", "web", "10.0.0.1", 80, "ID", "a")
     s.call("DEREGISTER", "web", "a")
     revision = s.redis().info("registry")["revision"]
-    come_back(s, kill=True)
+    restart(s, kill=True)
     assert s.call("REGISTER", "web", "10.0.0.1", 80, "ID", "a")[2] > revision
 
 
 # ── static instances ──
 
 @pytest.fixture
-def defined(tmp_path):
+def static_instances(tmp_path):
     """Yields (server, service file) with "a" and "c" passing and "b" draining. Further probes get no response."""
     folder = tmp_path / "services.d"
     folder.mkdir()
@@ -226,27 +226,27 @@ def defined(tmp_path):
 
 
 @pytest.mark.parametrize("kill", [False, True])
-def test_instances_of_files_are_served_at_once_too(defined, kill):
-    s, path = defined
+def test_static_instances_are_served_immediately(static_instances, kill):
+    s, path = static_instances
     wait_until(lambda: s.call("INFO", "store")["store_waiting"] == 0)  # health state is saved asynchronously
-    come_back(s, LEASE_S // 2, kill)
+    restart(s, LEASE_S // 2, kill)
     assert sorted(s.ask(NAME, "A")) == ["10.0.0.1", "10.0.0.3"]
     assert [r["state"] for r in rows(s)] == ["passing", "draining", "passing"]
 
 
-def test_instances_of_files_start_anew_after_a_long_absence(defined):
-    s, path = defined
-    come_back(s, 86400)
+def test_long_downtime_resets_static_instance_health(static_instances):
+    s, path = static_instances
+    restart(s, 86400)
     assert s.ask(NAME, "A") == []
     assert [r["state"] for r in rows(s)] == ["starting", "draining", "starting"]
 
 
-def test_what_no_file_defines_any_more_is_forgotten(defined):
-    s, path = defined
+def test_state_of_removed_static_instances_is_deleted(static_instances):
+    s, path = static_instances
     content = json.loads(path.read_text())
     del content["services"]["web"][0]
     path.write_text(json.dumps(content))
-    come_back(s)
+    restart(s)
     assert [r["id"] for r in rows(s)] == ["b", "c"]
     s.stop()
     with contextlib.closing(sqlite3.connect(s.path("registry.db"))) as db:
@@ -255,9 +255,9 @@ def test_what_no_file_defines_any_more_is_forgotten(defined):
     s.start()
 
 
-def test_what_leaves_its_file_is_forgotten_at_once(defined):
+def test_static_instance_state_is_deleted_without_a_restart(static_instances):
     """Otherwise a later instance with the same ID would inherit the draining state."""
-    s, path = defined
+    s, path = static_instances
     before = path.read_text()
     path.write_text('{"services": {}}')
     wait_until(lambda: rows(s) == [])
@@ -268,7 +268,7 @@ def test_what_leaves_its_file_is_forgotten_at_once(defined):
     assert [r["state"] for r in rows(s)] == ["starting"] * 3
 
 
-def test_nobody_is_let_in_while_the_store_is_closed(store_server):
+def test_connections_are_refused_while_the_store_closes(store_server):
     """The final commits can be slow, so new clients should fail over instead of waiting."""
     s = store_server
 

@@ -8,7 +8,7 @@ import pytest
 
 from source_tree import source_path
 
-pytestmark = pytest.mark.about_others
+pytestmark = pytest.mark.third_party
 
 
 def soak(build, results, *words):
@@ -17,7 +17,7 @@ def soak(build, results, *words):
                           capture_output=True, text=True, timeout=280, check=False)
 
 
-def build_folder(tmp_path, wrapper=None):
+def build_directory(tmp_path, wrapper=None):
     """Creates a build directory with the layout that the driver expects."""
     (tmp_path / "tests/lib/fakes").mkdir(parents=True)
     os.symlink(os.path.realpath(os.environ["ROLLCALL"]), tmp_path / "rollcall")
@@ -35,7 +35,7 @@ def build_folder(tmp_path, wrapper=None):
 def test_all_parts(tmp_path):
     results = tmp_path / "RESULTS.md"
     parts = [word for part in ("kills", "faults", "power", "churn") for word in ("--only", part)]
-    done = soak(build_folder(tmp_path / "build"), str(results), "--kills", "3", "--minutes", "0.05", *parts)
+    done = soak(build_directory(tmp_path / "build"), str(results), "--kills", "3", "--minutes", "0.05", *parts)
     assert done.returncode == 0, done.stdout + done.stderr
     text = results.read_text()
     for part in ("kills", "faults", "power", "churn"):
@@ -46,9 +46,9 @@ def test_all_parts(tmp_path):
 
 
 @pytest.mark.seconds(300)
-def test_a_store_that_loses_everything_is_noticed(tmp_path):
+def test_data_loss_is_detected(tmp_path):
     results = tmp_path / "RESULTS.md"
-    build = build_folder(tmp_path / "build", '#!/bin/sh\nexec {server} "$@" -o store.type=memory\n')
+    build = build_directory(tmp_path / "build", '#!/bin/sh\nexec {server} "$@" -o store.type=memory\n')
     done = soak(build, str(results), "--only", "kills", "--kills", "2")
     assert done.returncode == 1
     assert "kills: FAILED" in done.stderr and "**not met**" in results.read_text()

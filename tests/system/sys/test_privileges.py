@@ -14,7 +14,7 @@ from tools import Tool
 NOBODY = 65534
 PACKAGED = 61234  # the UID of the user rollcall in these tests
 UNIT = os.path.join(os.path.dirname(os.environ["ROLLCALLD"]), "contrib/systemd/rollcalld.service")
-needs_root = pytest.mark.skipif(os.geteuid() != 0, reason="only root can become somebody else")
+needs_root = pytest.mark.skipif(os.geteuid() != 0, reason="switching users requires root")
 
 
 def port_53():
@@ -41,7 +41,7 @@ def assert_serves(s):
 
 
 @needs_root
-def test_root_becomes_the_user_of_the_packages(server, tmp_path):
+def test_root_switches_to_the_package_user(server, tmp_path):
     """Runs in a mount namespace in which that user exists."""
     for name, line in (("passwd", f"rollcall:x:{PACKAGED}:{PACKAGED}::/:/usr/sbin/nologin"),
                        ("group", f"rollcall:x:{PACKAGED}:")):
@@ -50,7 +50,7 @@ def test_root_becomes_the_user_of_the_packages(server, tmp_path):
         (tmp_path / name).write_text("\n".join([*others, line, ""]), encoding="utf-8")
     mount = f"mount --bind {tmp_path}/passwd /etc/passwd && mount --bind {tmp_path}/group /etc/group"
     if subprocess.run(["unshare", "--mount", "sh", "-c", mount], check=False).returncode != 0:
-        pytest.skip("this root may not mount")
+        pytest.skip("mounting is not permitted")
     with tempfile.TemporaryDirectory(prefix="rollcall-lib-") as above:
         os.chmod(above, 0o755)  # like /var/lib: world-readable, writable only by root
         s = server(dev=False, dns=port_53(), options={"server.user": "", "server.state_dir": f"{above}/state"},
@@ -62,7 +62,7 @@ def test_root_becomes_the_user_of_the_packages(server, tmp_path):
 
 
 @needs_root
-def test_port_53_takes_one_capability_which_does_not_stay(open_program, server):
+def test_bind_capability_is_dropped_after_startup(public_program, server):
     as_nobody = ["setpriv", f"--reuid={NOBODY}", f"--regid={NOBODY}", "--clear-groups"]
     capability = ["--inh-caps=+net_bind_service", "--ambient-caps=+net_bind_service"]
     s = server(dns=port_53(), through=["sh", "-c", f'chown {NOBODY} . && exec "$@"', "sh", *as_nobody, *capability])
@@ -70,24 +70,24 @@ def test_port_53_takes_one_capability_which_does_not_stay(open_program, server):
     assert_serves(s)
 
 
-def test_the_first_script_needs_a_restart(server):
+def test_first_script_needs_a_restart(server):
     """If no scripts are configured at startup, the filter forbids executing programs."""
     s = server(config="")
     if not is_filtering(s):
-        pytest.skip("this build filters nothing")
+        pytest.skip("this build has no seccomp filter")
     s.write("rollcalld.conf", "[script disk]\ncommand = /bin/true\n")
     s.signal(signal.SIGHUP)
     s.wait_log("requires a restart: the current sandbox does not allow running programs")
     assert_serves(s)
 
 
-def test_without_a_sandbox_nothing_is_taken_away(server):
+def test_disabled_sandbox_keeps_privileges(server):
     s = server(options={"server.sandbox": "no"})
     with open(f"/proc/{s.pid}/status", encoding="ascii") as f, open("/proc/self/status", encoding="ascii") as own:
         kept = ("CapPrm", "NoNewPrivs", "Seccomp:")
         assert [line for line in f if line.startswith(kept)] == [line for line in own if line.startswith(kept)]
 
 
-def test_the_unit_leaves_little_to_whoever_breaks_in():
+def test_systemd_unit_is_hardened():
     """The systemd exposure score must be at most 2.0 out of 10. A unit without hardening scores 9.6."""
     Tool("systemd-analyze").accepts("security", "--offline=true", "--threshold=20", UNIT)

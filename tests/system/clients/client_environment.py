@@ -11,8 +11,8 @@ from hosts import NETWORK
 from lone_host import LoneHost
 from source_tree import source_path
 
-SERVICE, OUTSIDE = "web.service.local", "www.example.org"
-OUTSIDE_ADDRESS = f"{NETWORK}200"
+SERVICE, EXTERNAL = "web.service.local", "www.example.org"
+EXTERNAL_ADDRESS = f"{NETWORK}200"
 
 EXAMPLES = source_path("contrib/clients")
 GREETER = os.path.join(os.path.dirname(os.path.abspath(__file__)), "greeter.py")
@@ -27,7 +27,7 @@ UNBOUND = f"""server:
   use-syslog: no
   module-config: "iterator"
   local-zone: "example.org." static
-  local-data: "{OUTSIDE}. 60 IN A {OUTSIDE_ADDRESS}"
+  local-data: "{EXTERNAL}. 60 IN A {EXTERNAL_ADDRESS}"
 remote-control:
   control-enable: no
 """
@@ -45,9 +45,9 @@ http {{
     include FOLDER/nginx.conf;
     server {{
         listen 8080;
-        server_name {OUTSIDE};
+        server_name {EXTERNAL};
         location / {{
-            set $outside {OUTSIDE};
+            set $outside {EXTERNAL};
             proxy_pass http://$outside;
         }}
     }}
@@ -60,15 +60,15 @@ HAPROXY = f"""defaults
     timeout server 30s
 frontend all
     bind 127.0.0.1:8090
-    use_backend outside if {{ hdr(host) {OUTSIDE} }}
+    use_backend outside if {{ hdr(host) {EXTERNAL} }}
     default_backend web
 backend outside
-    server one {OUTSIDE}:80 resolvers rollcall init-addr none
+    server one {EXTERNAL}:80 resolvers rollcall init-addr none
 """
 PROMETHEUS = f"""
   - job_name: www
     dns_sd_configs:
-      - names: [{OUTSIDE}]
+      - names: [{EXTERNAL}]
         type: A
         port: 80
 global:
@@ -83,7 +83,7 @@ Domains=~service.local ~.
 """
 
 # The C library uses nscd whenever its socket exists, so only the nscd tests mount it.
-SEES_NSCD = "mount --bind FOLDER/nscd /run/nscd"
+MOUNT_NSCD = "mount --bind FOLDER/nscd /run/nscd"
 
 DAEMONS = {
     "unbound": ["-d", "-c", "FOLDER/unbound.conf"],
@@ -101,7 +101,7 @@ def example(name):
         return f.read()
 
 
-class World:
+class Environment:
     def __init__(self, folder, make_server):
         self.folder = str(folder)
         self.host = LoneHost(self.folder)
@@ -110,19 +110,19 @@ class World:
         self.processes = {}
 
     def start(self):
-        self._plug_in()
+        self._add_interface()
         with self.host:
             self.server = self.make_server(dns="127.0.0.1:53",
                                            options={"forward.upstreams": "127.0.0.2", "dns.ttl": "1s"})
         self._write_files()
-        self._greet(OUTSIDE_ADDRESS)
+        self._start_backend(EXTERNAL_ADDRESS)
         for _ in range(3):
             self.add()
         for name, args in DAEMONS.items():
             if tools.find(name) is not None:
                 self._start(name, args)
 
-    def _plug_in(self):
+    def _add_interface(self):
         """systemd-resolved sends no queries without a non-loopback interface."""
         self.host.run("ip", "link", "add", "eth0", "type", "veth", "peer", "name", "peer")
         self.host.run("ip", "address", "add", "10.78.0.1/24", "dev", "eth0")
@@ -146,15 +146,15 @@ class World:
             self.write(name, text)
 
     def _start(self, name, args):
-        command = ["sh", "-c", f'{SEES_NSCD} && exec "$@"', "sh", tools.find(name), *args] \
+        command = ["sh", "-c", f'{MOUNT_NSCD} && exec "$@"', "sh", tools.find(name), *args] \
             if name == "nscd" else [name, *args]
         with open(os.path.join(self.folder, f"{name}.log"), "wb") as log:
-            self.host.start(*self.filled(command), stdout=log, stderr=log)
+            self.host.start(*self.expand(command), stdout=log, stderr=log)
 
-    def filled(self, words):
+    def expand(self, words):
         return [w.replace("FOLDER", self.folder) for w in words]
 
-    def _greet(self, address):
+    def _start_backend(self, address):
         process = self.host.start(sys.executable, GREETER, address, stdout=subprocess.PIPE)
         assert process.stdout.readline() == b"ready\n"
         self.processes[address] = process
@@ -167,7 +167,7 @@ class World:
 
     def add(self):
         address = f"{NETWORK}{10 + len(self.processes)}"
-        self._greet(address)
+        self._start_backend(address)
         self.ids[address] = json.loads(self.rollcall("register", "web", address, 80, "--ttl", 0, "--json"))["id"]
         self.backends.append(address)
 
