@@ -1,10 +1,10 @@
-/* A service to look at: an HTTP server of one screen that knows nothing of rollcall. contrib/try registers some of
- * these, checks them, and kills one.
+/* A minimal HTTP server that is independent of rollcall. contrib/try registers several instances of it, checks their
+ * health and kills one.
  *
  *     demo ADDRESS PORT NAME
  *
- * GET anything: 200 and a line that says who answered. SIGUSR1 makes it ill (503) and well again; SIGTERM ends it. One
- * request per connection, one connection at a time: a client that sends nothing is given up after a second. */
+ * Every request gets status 200 and a line with NAME. SIGUSR1 toggles between healthy and unhealthy (503), and SIGTERM
+ * stops the server. It handles one connection at a time, with one request each and a timeout of one second. */
 #include <arpa/inet.h>
 #include <errno.h>
 #include <netinet/in.h>
@@ -37,7 +37,7 @@ static int listen_on(const char *address, const char *port)
     return fd;
 }
 
-/* The request ends with an empty line; what stands in it does not matter. */
+/* Reads and discards the request up to the empty line that ends the headers. */
 static void read_request(int fd)
 {
     char head[4096];

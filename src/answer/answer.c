@@ -1,19 +1,17 @@
-/* From query packets to their answers, in place, a batch at a time. Happy path of a query: read the question, find the
- * node of its name, choose the set of its type, write the header, append OPT. Every other outcome is
- * decided in answer_odd, in the order in which a server can know it.
+/* Turns a batch of queries into responses in place. For an ordinary query: parse it, find the node of its name, select
+ * the RRset, and write the header and OPT. answer_special handles errors and unusual queries.
  *
- * With a million names nothing of a name is in a cache, and each step of a lookup needs what the step before it found.
- * So the batch goes through the steps together, and each step asks for the memory of the next:
+ * With a million names, lookups miss the CPU cache, and each step depends on the previous one. The whole batch
+ * therefore goes through each step together, and each step prefetches the memory for the next:
  *
- *     read     questions, hashes       asks for the slots of the table
- *     find     slots                   asks for the nodes
- *     match    nodes, names            asks for the bodies and the rotation positions
- *     choose   set and turn            asks for the records; a few answers ahead of
- *     write    the answers
+ *     parse    queries, hashes             prefetches the table slots
+ *     find     slots                       prefetches the nodes
+ *     match    nodes, names                prefetches the templates and rotation positions
+ *     select   RRset and rotation index    prefetches the records, a few responses ahead of the last step
+ *     write    responses
  *
- * A packet is foreign until question_read has been through it; after that only checked fields are used. An answer
- * never passes the limit: places for OPT are kept free from the start, records that do not fit are cut by reply_set, an
- * EDE that does not fit is dropped. */
+ * Packets are untrusted, so only the fields that question_read has validated are used. A response never exceeds its
+ * size limit: space for OPT is reserved first, and records or an EDE that do not fit are omitted. */
 #include "answer/answer.h"
 
 #include <string.h>
@@ -25,16 +23,16 @@
 #include "dns/name.h"
 #include "dns/wire.h"
 
-#define KEEPALIVE_LEN 6  /* the option: code, length, timeout */
-#define TSIG_FIXED    16 /* RDATA behind the algorithm's name, no MAC and no other data */
-#define AHEAD         4  /* answers between choosing and writing: 4 x 20 lines fit into the first cache */
+#define KEEPALIVE_LEN 6  /* Size of the TCP keepalive option: code, length and timeout. */
+#define TSIG_FIXED    16 /* TSIG RDATA bytes after the algorithm name, with empty MAC and Other Data. */
+#define AHEAD         4  /* Responses prefetched ahead of writing; 4 x 20 cache lines fit in the L1 cache. */
 
 static const uint8_t ede_prohibited[] = {0, DNS_OPTION_EDE, 0, 2, 0, EDE_PROHIBITED};
 static const uint8_t ede_not_ready[] = {0, DNS_OPTION_EDE, 0, 2, 0, EDE_NOT_READY};
 static const uint8_t ede_stale[] = {0, DNS_OPTION_EDE, 0, 2, 0, EDE_STALE};
 static const uint8_t ede_not_ours[] = {0, DNS_OPTION_EDE, 0, 2, 0, EDE_NOT_AUTHORITATIVE};
 
-/* ── the frame of an answer ── */
+/* ── response header and OPT record ── */
 
 static size_t reply_limit(const struct question *q, bool is_tcp, size_t cap)
 {
@@ -57,20 +55,20 @@ static size_t subnet_option_len(const struct question *q)
     return (q->extras & QUESTION_SUBNET) != 0 ? 4U + q->subnet_len : 0;
 }
 
-/* Of those that are never left out. */
+/* Returns the total size of the EDNS options that must not be omitted from the response. */
 __attribute__((noinline)) static size_t options_len(const struct response *y)
 {
     return (has_cookie(y) ? COOKIE_OPTION_LEN : 0) + (has_keepalive(y) ? KEEPALIVE_LEN : 0) + subnet_option_len(y->q);
 }
 
-/* Sets what changes while the answer is written. */
+/* Resets the write position, size limits, record counts and flags for a new response. */
 static inline void reply_begin(struct response *y, size_t cap)
 {
     const struct question *q = y->q;
     y->at = y->packet + (q->end != 0 ? q->end : DNS_HEADER_LEN);
     y->limit = y->packet + reply_limit(q, y->rq->is_tcp, cap);
     y->end = y->limit - (q->has_opt ? DNS_OPT_LEN + (q->extras != 0 ? options_len(y) : 0) : 0);
-    if (y->end < y->at) /* a caller's buffer below the contract's minimum */
+    if (y->end < y->at) /* The caller's buffer is smaller than the documented minimum. */
         y->end = y->at;
     y->is_cold = false;
     y->n_answers = y->n_authority = y->n_extra = 0;
@@ -100,7 +98,7 @@ static void put_subnet(struct response *y)
     y->at += len;
 }
 
-/* Behind the OPT that was just written. */
+/* Appends the EDNS options to the OPT record that was just written, and updates its RDLENGTH. */
 __attribute__((noinline)) static void put_options(struct response *y)
 {
     uint8_t *options = y->at;
@@ -130,7 +128,7 @@ static inline void put_opt(struct response *y)
         return;
     memcpy(opt, plain, sizeof(plain));
     opt[5] = (uint8_t)(y->rcode >> 4);
-    opt[7] = (uint8_t)(y->q->is_do << 7); /* DNS_EDNS_DO */
+    opt[7] = (uint8_t)(y->q->is_do << 7); /* Echo the query's DNSSEC OK (DO) bit. */
     y->at += DNS_OPT_LEN;
     y->n_extra++;
     if (y->ede != NULL || y->q->extras != 0)
@@ -140,7 +138,7 @@ static inline void put_opt(struct response *y)
 static inline size_t reply_finish(struct response *y)
 {
     const struct question *q = y->q;
-    uint8_t *packet = y->packet; /* a local one is not loaded again after each write */
+    uint8_t *packet = y->packet; /* A local copy, so that the compiler does not reload it after each write. */
     if (q->has_opt)
         put_opt(y);
     uint16_t copied = q->flags & (DNS_OPCODE_MASK | DNS_RD | DNS_CD);
@@ -152,10 +150,10 @@ static inline size_t reply_finish(struct response *y)
     return (size_t)(y->at - packet);
 }
 
-/* ── what is asked ── */
+/* ── query handling ── */
 
-/* NOTAUTH with the query's TSIG, unsigned, error BADKEY (RFC 8945 section 5.2.1): we hold no keys. TSIG must be the
- * last record, so OPT is written first. */
+/* The server has no TSIG keys, so a signed query gets NOTAUTH and an unsigned TSIG record with error BADKEY (RFC 8945
+ * section 5.2.1). TSIG must be the last record, so OPT is written first. */
 static size_t answer_tsig(struct response *y)
 {
     uint8_t record[2 * DNS_NAME_MAX + DNS_RR_FIXED + TSIG_FIXED];
@@ -169,11 +167,11 @@ static size_t answer_tsig(struct response *y)
     wire_write_u16(&w, DNS_ANY_CLASS);
     wire_write_u32(&w, 0);
     wire_write_u16(&w, (uint16_t)(algorithm_len + TSIG_FIXED));
-    wire_write(&w, rdata, algorithm_len + 8); /* with time and fudge */
-    wire_write_u16(&w, 0);                    /* MAC */
-    wire_write(&w, y->packet, 2);             /* original id */
+    wire_write(&w, rdata, algorithm_len + 8); /* Algorithm Name, Time Signed and Fudge fields */
+    wire_write_u16(&w, 0);                    /* MAC Size field */
+    wire_write(&w, y->packet, 2);             /* Original ID field */
     wire_write_u16(&w, DNS_BADKEY);
-    wire_write_u16(&w, 0); /* other data */
+    wire_write_u16(&w, 0); /* Other Len field */
     must(!w.failed);
     size_t len = (size_t)(w.at - record);
     y->rcode = DNS_NOTAUTH;
@@ -195,14 +193,14 @@ static void refuse(struct response *y, uint16_t rcode, const uint8_t *ede, uint8
     y->ede_len = len;
 }
 
-/* Rare, so it is counted where it happens. */
+/* Sets SERVFAIL. This rcode is rare, so it is counted here instead of once per batch. */
 static void fail(struct response *y, const uint8_t *ede, uint8_t len)
 {
     refuse(y, DNS_SERVFAIL, ede, len);
     counter_add(&y->reader->counters.servfail, 1);
 }
 
-/* Somebody else answers. */
+/* Marks the query for forwarding by the caller. Returns 0 as the response length. */
 static size_t leave(struct response *y, struct answer_item *item)
 {
     item->outside = item->len;
@@ -210,12 +208,12 @@ static size_t leave(struct response *y, struct answer_item *item)
     return 0;
 }
 
-/* The answer of q's name is wanted, or other clusters are asked. */
+/* Handles a query that cannot be answered yet: fails over to remote clusters, or requests a template build. */
 __attribute__((noinline, cold)) static size_t answer_later(struct response *y, struct answer_item *item)
 {
     const struct question *q = y->q;
     if (item->elsewhere != NULL) {
-        item->len = question_write(q, y->packet, item->cap); /* a CNAME may stand behind the question */
+        item->len = question_write(q, y->packet, item->cap); /* A CNAME may have overwritten OPT. */
         return leave(y, item);
     }
     if (y->rq->round >= ANSWER_ROUNDS) {
@@ -229,7 +227,7 @@ __attribute__((noinline, cold)) static size_t answer_later(struct response *y, s
     return 0;
 }
 
-/* The name is in none of our domains, or in a part that another cluster has: that is for whoever may ask us. */
+/* Forwards or refuses an out-of-zone query. Names in a remote cluster's subdomain are forwarded for every client. */
 __attribute__((noinline)) static size_t answer_outside(struct response *y, struct answer_item *item)
 {
     if (item->for_outside == OUTSIDE_IS_FORWARDED || world_is_of_cluster(y->world, y->q->exact, y->q->name_len))
@@ -241,13 +239,13 @@ __attribute__((noinline)) static size_t answer_outside(struct response *y, struc
     return reply_finish(y);
 }
 
-/* The name may be that of an address, which has a node only while it is asked for. */
+/* Handles a reverse lookup. PTR names are built on demand, so the name may exist although it has no node. */
 __attribute__((noinline)) static size_t answer_address(struct response *y, struct answer_item *item)
 {
     return reply_is_unasked(y, NULL) ? answer_later(y, item) : answer_outside(y, item);
 }
 
-/* The name is in none of our nodes. */
+/* Handles a query whose name is not in the name table. */
 static size_t answer_nobody(struct response *y, struct answer_item *item)
 {
     const struct question *q = y->q;
@@ -271,23 +269,23 @@ static size_t answer_name(struct response *y, const struct reply_set *from, stru
     return y->is_cold ? answer_later(y, item) : reply_finish(y);
 }
 
-/* A question for records of class IN, from who may ask, in a query that is sound. */
+/* Returns true for a well-formed, ordinary class IN query from a permitted client. */
 static bool asks_for_name(const struct question *q, bool is_refused)
 {
     bool is_odd = ((q->flags & DNS_OPCODE_MASK) | q->is_malformed | q->edns_version | is_refused | q->tsig_at) != 0;
     return !is_odd && q->class == DNS_IN && q->type != DNS_AXFR && q->type != DNS_IXFR;
 }
 
-/* ── who asks ── */
+/* ── client verification and error responses ── */
 
-/* The client has shown that it gets what is sent to its address. */
+/* Returns true if a valid server cookie proves that the source address is not spoofed. */
 static bool is_known(const struct answer_item *item, const struct question *q)
 {
     return (q->extras & QUESTION_COOKIE) != 0 && q->cookie_len == COOKIE_LEN &&
            cookie_is_valid(&item->client, q->cookie);
 }
 
-/* A client that is who it says can do what is asked of it here: come again with the cookie, or by TCP. */
+/* Writes the minimal response to a rate-limited query. A genuine client retries with the cookie or over TCP. */
 __attribute__((cold, noinline)) static size_t answer_shortly(struct response *y)
 {
     if (has_cookie(y))
@@ -297,7 +295,7 @@ __attribute__((cold, noinline)) static size_t answer_shortly(struct response *y)
     return reply_finish(y);
 }
 
-/* What answer_name is not for. */
+/* Handles everything but ordinary name lookups: errors, TSIG, cookie-only queries and class CH. */
 __attribute__((cold, noinline)) static size_t answer_odd(struct response *y)
 {
     const struct question *q = y->q;
@@ -320,14 +318,14 @@ __attribute__((cold, noinline)) static size_t answer_odd(struct response *y)
     return reply_finish(y);
 }
 
-/* A server that does not yet know all that is registered denies nothing. */
+/* Responds with SERVFAIL while the registry is still loading, because a negative response could be wrong. */
 __attribute__((cold, noinline)) static size_t answer_early(struct response *y)
 {
     fail(y, ede_not_ready, sizeof(ede_not_ready));
     return reply_finish(y);
 }
 
-/* ── counters: one addition per batch, and one per answer for its type ── */
+/* ── counters: updated once per batch, except for the per-type counters ── */
 
 struct tally {
     uint32_t rcode[DNS_BADCOOKIE + 1];
@@ -358,7 +356,7 @@ static void count_batch(struct answer_counters *c, const struct tally *t, uint32
     counter_add(&c->dropped, t->dropped);
 }
 
-/* ── the steps of a batch ── */
+/* ── batch processing steps ── */
 
 enum pending_kind { PENDING_SILENT, PENDING_ODD, PENDING_NAME, PENDING_LIMITED, PENDING_EARLY };
 
@@ -374,14 +372,14 @@ struct answer_batch {
     const struct answer_request *rq;
     const struct world *world;
     uint64_t lease_ms;
-    uint16_t ra;               /* DNS_RA, if all answers have it */
-    _Atomic uint64_t *by_type; /* of counters, for this transport */
+    uint16_t ra;               /* DNS_RA if every response must have the RA flag, otherwise 0. */
+    _Atomic uint64_t *by_type; /* The per-type query counters of this batch's transport. */
     struct answer_item *items;
     size_t n;
     struct pending pending[ANSWER_BATCH];
 };
 
-/* True: this stranger has had its share of answers. */
+/* Returns true if the client has no valid cookie and its network exceeds the response rate limit. */
 __attribute__((noinline)) static bool is_limited(const struct answer_batch *b, const struct answer_item *item,
                                                  struct pending *p)
 {
@@ -390,12 +388,12 @@ __attribute__((noinline)) static bool is_limited(const struct answer_batch *b, c
     if (limiter_permits(b->rq->limiter, item->client.address, item->client.len, b->rq->now_ms))
         return false;
     counter_add(&b->reader->counters.limited, 1);
-    if (p->q.end != 0) /* others have short answers */
+    if (p->q.end != 0) /* Without a question section, the normal response is minimal already. */
         p->kind = PENDING_LIMITED;
     return true;
 }
 
-/* Who may say for whom it asks? */
+/* Accepts EDNS Client Subnet only from trusted resolvers. A malformed option from one of them causes FORMERR. */
 __attribute__((noinline)) static void judge_subnet(const struct world *w, const struct answer_item *item,
                                                    struct question *q)
 {
@@ -429,13 +427,13 @@ static void read_question(const struct answer_batch *b, const struct answer_item
     table_prefetch_slots(&b->world->table, p->hash);
 }
 
-/* Is it for the registry to say? Other names are forwarded whatever the view is. */
+/* Returns true if the response depends on the registry. Other names are forwarded even while it is loading. */
 static bool is_ours(const struct world *w, const struct question *q)
 {
     return world_domain_of(w, q->exact, q->name_len) != NULL || reverse_is_near(q->exact, q->name_len);
 }
 
-/* See enum answers_view. */
+/* Marks the batch's responses as stale (VIEW_STALE), or fails its queries for local names (VIEW_NONE). */
 __attribute__((noinline, cold)) static void apply_view(struct answer_batch *b, enum answers_view view)
 {
     for (size_t i = 0; i < b->n; i++) {
@@ -458,7 +456,7 @@ static void match_node(const struct answer_batch *b, struct pending *p)
         reply_open(b->reader, &p->from);
 }
 
-/* To the bodies for the regions of the clients, where it matters who asks. */
+/* For names with regional answers, switches each query to the template for its client's region. */
 __attribute__((noinline)) static void enter_regions(struct answer_batch *b)
 {
     struct reply_set *entered[ANSWER_BATCH];
@@ -491,7 +489,7 @@ static void write_answer(struct answer_batch *b, struct tally *t, size_t i)
         item->len = 0;
         return;
     }
-    struct response y; /* the fields one by one: clearing them all at once costs more than an answer's header */
+    struct response y; /* Set field by field: zeroing the struct costs more than writing the DNS header. */
     y.reader = b->reader;
     y.rq = b->rq;
     y.world = b->world;
@@ -528,7 +526,7 @@ uint32_t answer_reader_served(const struct answer_reader *r)
 void answer_batch(struct answer_reader *r, const struct answer_request *rq, struct answer_item *items, size_t n)
 {
     must(n <= ANSWER_BATCH);
-    const uint64_t key = r->answers->key; /* a local one, so that what the hash makes of it is made once a batch */
+    const uint64_t key = r->answers->key; /* A local copy lets the compiler hoist the hash setup out of the loop. */
     uint64_t lag_ms = atomic_load_explicit(&r->answers->lease_lag_ms, memory_order_relaxed);
     struct answer_batch b;
     b.reader = r;

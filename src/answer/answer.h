@@ -1,6 +1,6 @@
-/* Questions in, answers out: the hot path. In place: an answer is built in the buffer that holds its query, whose id
- * and question stay where they are. No malloc, lock, atomic read-modify-write, clock or log. Call inside an RCU read
- * section (QSBR: the thread is registered and online). */
+/* The query fast path. Each response is built in place in the buffer of its query, whose ID and question section do not
+ * move. This code does not allocate, lock, log, read a clock or use atomic read-modify-write operations. Call it inside
+ * an RCU read section (QSBR: the thread is registered and online). */
 #ifndef ANSWER_ANSWER_H
 #define ANSWER_ANSWER_H
 
@@ -14,60 +14,61 @@
 #include "dns/proto.h"
 #include "dns/query.h"
 
-#define ANSWER_BATCH 32 /* queries of one call at most */
+#define ANSWER_BATCH 32 /* Maximum number of queries per answer_batch call. */
 
 struct answer_request {
-    uint64_t now_ms; /* clock_mono_ms, read once per batch */
+    uint64_t now_ms; /* Monotonic time, read once per batch. */
     bool is_tcp;
-    uint8_t round; /* how often these were found to be cold before; at most ANSWER_ROUNDS, when they get SERVFAIL */
-    uint16_t tcp_keepalive;  /* RFC 7828, units of 100 ms; told on TCP when the client sent the option; 0: not */
-    struct limiter *limiter; /* of answers to strangers; NULL: none of the items is for one */
+    uint8_t round;           /* Earlier cache misses of these queries. After ANSWER_RETRIES_MAX, a miss is SERVFAIL. */
+    uint16_t tcp_keepalive;  /* TCP idle timeout to advertise on request (RFC 7828), in 100 ms; 0 omits it. */
+    struct limiter *limiter; /* Response rate limiter; may be NULL if no item has is_unverified set. */
 };
 
-/* What becomes of a question outside our domains. */
+/* How a client's out-of-zone queries are handled. */
 enum answer_outside {
     OUTSIDE_IS_REFUSED,
-    OUTSIDE_IS_PROHIBITED,         /* to this client: REFUSED, EDE 18 */
-    OUTSIDE_IS_FORWARDED = DNS_RA, /* which is set in every answer then */
+    OUTSIDE_IS_PROHIBITED,         /* This client may not use forwarding: REFUSED with EDE 18. */
+    OUTSIDE_IS_FORWARDED = DNS_RA, /* Equals the RA flag, which all responses to this client carry. */
 };
 
 struct answer_item {
-    /* a query of `len` bytes, any bytes at all; room for `cap` >= len: at least DNS_UDP_MAX for UDP, DNS_TCP_MAX for
-     * TCP */
+    /* An untrusted query of `len` bytes. The buffer size `cap` must be at least `len`, and at least DNS_UDP_MAX for UDP
+     * or DNS_TCP_MAX for TCP. */
     uint8_t *packet;
-    size_t len; /* afterwards: of the answer, or 0: stay silent (QR was set, or under 12 bytes) */
+    size_t len; /* On return, the response length, or 0 to send nothing (QR was set, or under 12 bytes). */
     size_t cap;
-    bool is_refused; /* the client may not ask here: REFUSED, EDE 18 */
-    /* Without a good cookie it gets only so many answers; beyond them a short one that makes an honest client known. */
+    bool is_refused; /* The ACL denies this client: respond with REFUSED and EDE 18. */
+    /* The client is rate limited unless it has a valid cookie. Over the limit it gets a BADCOOKIE or TC response. */
     bool is_stranger;
-    struct cookie_client client; /* its address says in which region it is, too */
-    /* 0 before. Afterwards not 0: the name is there, but its answer is not built. Then `packet` holds the query again,
-     * in this many bytes (the question, and OPT with no options but the client's cookie and subnet), and `len` is 0;
-     * ask again when answer_reader_served has passed the number that answer_reader_posted has now. */
+    struct cookie_client client; /* The client's address, used for cookies and to find its region. */
+    /* Output; initialise to 0. Nonzero after a cache miss: `len` is 0 and `packet` holds a reduced query of this length
+     * (the question, and OPT with only the client's cookie and subnet). Retry it when answer_reader_completed reaches
+     * the current value of answer_reader_posted. */
     size_t again;
-    bool is_wanted;      /* the next round is another one; false: too many names are wanted already */
-    uint8_t for_outside; /* enum answer_outside, of the client */
-    /* 0 before. Afterwards not 0: to be forwarded. `packet` holds the query as it came, or with
-     * `elsewhere` as `again` has it, of this length, and `len` is 0. */
+    bool is_wanted;      /* Output after a cache miss: false if the queue had no room for the build request. */
+    uint8_t for_outside; /* The enum answer_out_of_zone that applies to this client. */
+    /* Output; initialise to 0. Nonzero if the query must be forwarded: `len` is 0 and `packet` holds a query of this
+     * length, either as received or, if `failover` is set, reduced as for deferred_len. */
     size_t outside;
-    bool is_ra; /* with `outside`: its answer has RA */
-    /* NULL before. Afterwards, with `outside`: a struct elsewhere of any alignment, until the reader is offline. The
-     * name is ours, and other clusters may have somebody for it. */
+    bool is_ra; /* Output with forward_len: set RA in the response to the forwarded query. */
+    /* Output with forward_len; initialise to NULL. Set if the name is local and remote clusters are to be queried for
+     * it. Points to an unaligned struct failover_list, which is valid until the reader goes offline. */
     const void *elsewhere;
 };
 
 #define ANSWER_ROUNDS    3
 #define ANSWER_AGAIN_MAX (DNS_HEADER_LEN + DNS_NAME_MAX + 4 + DNS_OPT_LEN + 4 + COOKIE_CLIENT_LEN + 4 + SUBNET_MAX)
 
-/* Numbers of the names that this reader wanted, counting up and wrapping: posted by it, and built. */
+/* Return how many build requests this reader has posted, and how many are completed. Both counters wrap. */
 uint32_t answer_reader_posted(const struct answer_reader *r);
 uint32_t answer_reader_served(const struct answer_reader *r);
+/* Returns true if the `completed` counter has reached request_seq, allowing for wraparound. */
 static inline bool answer_is_served(uint32_t wanted, uint32_t served)
 {
     return (int32_t)(served - wanted) >= 0;
 }
 
-/* Answers `n` <= ANSWER_BATCH queries; what is far away in memory is waited for once and not once per query. */
+/* Answers n <= ANSWER_BATCH queries on the reader's thread. Batching overlaps the memory latency of the lookups. */
 void answer_batch(struct answer_reader *r, const struct answer_request *rq, struct answer_item *items, size_t n);
 
 #endif

@@ -1,9 +1,9 @@
-/* Class CH: the few names by which servers tell who they are. Everything else in that class is refused. */
+/* Answers the class CH names that identify the server, such as version.bind. Other CH queries are refused. */
 #include <string.h>
 
 #include "answer/response.h"
 
-#define CHAOS_TEXT_MAX 255 /* one character-string */
+#define CHAOS_TEXT_MAX 255 /* Maximum length of one TXT character-string. */
 
 static const struct chaos_name {
     const char *wire;

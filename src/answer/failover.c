@@ -1,25 +1,24 @@
-/* Names of ours that nobody here can serve: is another cluster to be asked?
+/* Decides whether a query for a local name without served instances fails over to a remote cluster.
  *
- * The answer of a name says so itself when it has nobody. A tag or a named port that nobody has is no name here, so the
- * answer of its service is looked at; and [dns] failover may say so for services that are not known at all.
+ * An existing name has this information in its template. A tag or named port that no local instance has does not exist
+ * as a name, so the template of its service decides. [dns] failover covers services that are unknown here.
  *
- * A question without RD asks what this server has itself: so clusters ask each other, and none of them passes such a
- * question on. */
+ * Queries without RD never fail over. Clusters query each other without RD, which prevents loops. */
 #include <string.h>
 
 #include "answer/response.h"
 #include "base/hash.h"
 
-#define LABELS_MAX 2 /* of ours before a service's name: _http._tcp.web */
+#define LABELS_MAX 2 /* Maximum number of labels before the service name, as in _http._tcp.web. */
 
-/* A name that others know must not be denied to who asks for another type: resolvers take that for all types. */
+/* A, AAAA and SRV queries with RD fail over. So does any type that would get NXDOMAIN, which denies all types. */
 static bool asks_for_somebody(const struct question *q, bool is_denied)
 {
     return (q->flags & DNS_RD) != 0 && (is_denied || q->type == DNS_A || q->type == DNS_AAAA || q->type == DNS_SRV);
 }
 
-/* What led here by a CNAME is asked for by its own name: others have the alias, too, if they are configured alike. It
- * must be in a domain as long as that of its target. `elsewhere`: of any alignment. */
+/* Marks the query for failover to an unaligned struct failover_list. After a CNAME the original QNAME is sent, since
+ * similarly configured clusters have the alias too. Returns false unless its domain is as long as the target's. */
 static bool leave(struct response *y, const void *elsewhere)
 {
     struct elsewhere where;
@@ -44,8 +43,8 @@ bool reply_goes_elsewhere(struct response *y, const struct answer_body *body)
     return asks_for_somebody(y->q, body->is_nxdomain) && leave(y, of_body(body));
 }
 
-/* Search lists of resolvers make names of ours from all that there are, as www.example.com.service.local: only a
- * service's own name is asked for where nobody has heard of it. */
+/* Resolver search lists produce names such as www.example.com.service.local. For an unknown service, therefore, only
+ * names that have the form of a service name fail over. */
 static bool is_service_name(const struct question *q, const struct world_domain *d)
 {
     return q->exact[1] == '_' || q->name_len == 1U + q->exact[0] + d->apex.len;
@@ -63,7 +62,7 @@ bool reply_nobody_goes_elsewhere(struct response *y, const struct world_domain *
         uint64_t hash = hash_bytes(q->loose + at, len, key);
         const struct answer_node *node = table_find(&y->world->table, hash, q->loose + at, q->exact + at, len);
         const struct answer_body *body = node != NULL ? node_body(node) : NULL;
-        if (body == &body_cold) { /* built first, before it is known */
+        if (body == &body_cold) { /* Defer the query: the decision needs the service's template. */
             (void)want_post(&y->reader->wants, q->exact + at, (uint8_t)len, 0);
             return true;
         }

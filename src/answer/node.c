@@ -1,9 +1,9 @@
-/* The answer of a name: its records of the type asked for, the chain of CNAMEs that leads to them, or the proof that
- * there are none.
+/* Writes the response for an existing name: the records of the queried type, a CNAME chain that leads to them, or a
+ * negative response.
  *
- * A chain is followed as long as it stays inside the domains (RFC 1034 section 4.3.2), at most CHAIN_LINKS links, each
- * given once. Zone files with loops and longer chains are refused when they are loaded; this code does not rely on it.
- * What was collected until then is answered; the resolver goes on or gives up. */
+ * A chain is followed while it stays inside the local domains (RFC 1034 section 4.3.2), for at most CHAIN_LINKS
+ * distinct links. Loops and longer chains are rejected when zone files are loaded, but this code does not rely on that:
+ * it returns the partial chain, which the resolver may continue. */
 #include "answer/response_regions.h"
 
 #include "base/hash.h"
@@ -11,15 +11,15 @@
 #include "dns/wire.h"
 
 #define CHAIN_LINKS 8
-#define ANY_TTL_S   3600 /* RFC 8482 section 4.2 leaves it open; long, as it says nothing that could change */
+#define ANY_TTL_S   3600 /* RFC 8482 section 4.2 allows any TTL. It is long because the HINFO never changes. */
 
 struct denied {
-    const struct answer_body *body; /* NULL: no such name, or an empty non-terminal */
+    const struct answer_body *body; /* NULL for a nonexistent name or an empty non-terminal. */
     bool is_missing;
     size_t name_at;
 };
 
-/* True: other clusters are asked before. */
+/* Adds the template's EDE to the response. Returns true if the query fails over to remote clusters instead. */
 __attribute__((noinline)) static bool tell_ede(struct response *y, const struct answer_body *body)
 {
     y->ede = body_place(body, body->ede);
@@ -28,7 +28,7 @@ __attribute__((noinline)) static bool tell_ede(struct response *y, const struct 
     return y->is_cold;
 }
 
-/* The name is q's, folded, and stands at `name_at` in the packet. */
+/* Writes NXDOMAIN or NODATA for the name being looked up, which is at offset `name_at` in the packet. */
 static void put_denial(struct response *y, const struct world_domain *d, const struct denied *no)
 {
     if (no->is_missing || (no->body != NULL && no->body->is_nxdomain))
@@ -36,7 +36,7 @@ static void put_denial(struct response *y, const struct world_domain *d, const s
     reply_put_negative(y, d, no->name_at, y->q->name_len);
 }
 
-/* RFC 8482 section 4.2. */
+/* Answers an ANY query with a synthesised HINFO record (RFC 8482 section 4.2). */
 static void put_any(struct response *y, uint16_t owner)
 {
     static const uint8_t hinfo[] = {7, 'R', 'F', 'C', '8', '4', '8', '2', 0};
@@ -60,11 +60,11 @@ bool reply_has_at_address(const struct response *y)
     return len != 0 && addresses_has(&a->addresses, addresses_hash(address, len, a->key));
 }
 
-/* The node has nothing for the question: neither its type nor a CNAME. */
+/* Handles a node that has neither the queried type nor a CNAME. */
 __attribute__((noinline)) static void put_nothing(struct response *y, const struct answer_body *body, size_t name_at)
 {
     const struct world_domain *d = world_domain_of(y->world, y->q->exact, y->q->name_len);
-    /* an id or an address may have static names below it, and no node of its own */
+    /* An uncached instance or PTR name looks like an empty non-terminal if static names exist below it. */
     if (body == &body_cold || (body == NULL && reply_is_unasked(y, d))) {
         y->is_cold = true;
         return;
@@ -79,7 +79,7 @@ __attribute__((noinline)) static void put_nothing(struct response *y, const stru
         reply_put_negative(y, &y->world->reverse, name_at, y->world->reverse.apex.len);
 }
 
-/* Places what the node has for the question. True if that is a CNAME that leads on. */
+/* Writes the node's records for the query. Returns true if it wrote a CNAME that must be followed. */
 static inline bool put_node(struct response *y, const struct reply_set *from, size_t name_at)
 {
     if (from->body != NULL) {
@@ -94,7 +94,8 @@ static inline bool put_node(struct response *y, const struct reply_set *from, si
     reply_put_set(y, from, (uint16_t)(0xc000 | name_at));
     if (from->set->type != DNS_CNAME)
         return false;
-    return y->q->type != DNS_CNAME && y->q->type != DNS_ANY; /* ANY is answered by a CNAME: RFC 8482 section 4 */
+    /* A CNAME record alone is a complete answer to ANY (RFC 8482 section 4). */
+    return y->q->type != DNS_CNAME && y->q->type != DNS_ANY;
 }
 
 static bool is_in_chain(const struct answer_node *const *chain, int n, const struct answer_node *node)

@@ -1,4 +1,4 @@
-/* An answer being written behind the question it answers. Internal to answer/answer*. */
+/* State of a response that is being written after its question section. Internal to answer/. */
 #ifndef ANSWER_RESPONSE_H
 #define ANSWER_RESPONSE_H
 
@@ -13,46 +13,47 @@ struct response {
     const struct world *world;
     struct question *q;
     struct answer_item *item;
-    bool is_cold;      /* the answer of q's name is not built: nothing more is written */
-    uint64_t lease_ms; /* now on the lease clock */
+    bool is_cold;      /* A cache miss or failover occurred, so no response is written now. */
+    uint64_t lease_ms; /* Current time on the lease clock. */
     uint8_t *packet;
-    uint8_t *at;    /* where the next record goes */
-    uint8_t *end;   /* records stop here: what OPT needs is kept free */
-    uint8_t *limit; /* the packet stops here */
+    uint8_t *at;    /* Write position of the next record. */
+    uint8_t *end;   /* End of the space for records; the remainder is reserved for OPT. */
+    uint8_t *limit; /* End of the space for the whole response. */
     uint16_t n_answers, n_authority, n_extra;
-    uint16_t flags; /* AA, TC, RA */
-    uint16_t ra;    /* DNS_RA, if the client's questions are forwarded, or all answers have it */
-    uint16_t rcode; /* with the extended part */
+    uint16_t flags; /* Header flags to set, such as AA and TC. */
+    uint16_t ra;    /* DNS_RA if the client may use forwarding or RA is always set; otherwise 0. */
+    uint16_t rcode; /* Includes the EDNS extended RCODE bits. */
     uint8_t ede_len;
-    const uint8_t *ede; /* the whole option, or NULL */
+    const uint8_t *ede; /* A complete EDE option to append, or NULL. */
 };
 
+/* Returns the number of bytes still available for records. */
 static inline size_t reply_room(const struct response *y)
 {
     return (size_t)(y->end - y->at);
 }
 
-/* What a node has for a question: the set of its type, else its CNAME, and who comes first. */
+/* The result of a lookup: the node's RRset of the queried type (or its CNAME) and the record to put first. */
 struct reply_set {
-    const struct answer_node *node; /* NULL: there is no such name */
-    const struct answer_body *body; /* the node's, as it was read once; NULL: an empty non-terminal */
-    uint32_t *positions;            /* of the body's sets; NULL: they have none */
-    const struct body_set *set;     /* of the body; NULL: nothing of this type */
+    const struct answer_node *node; /* NULL if the name is not in the table. */
+    const struct answer_body *body; /* Loaded once from the node; NULL for an empty non-terminal. */
+    uint32_t *positions;            /* This worker's rotation counters for the name, or NULL if it has none. */
+    const struct body_set *set;     /* The selected RRset, or NULL if none matches the query type. */
     uint32_t turn;
-    uint32_t first; /* the record of the first group that the turn puts first */
+    uint32_t first; /* Index in the first priority group of the record that starts the answer. */
 };
 
-#define BODY_LINES 4 /* head, sets and groups of most bodies */
+#define BODY_LINES 4 /* Cache lines that cover the header, RRsets and groups of most templates. */
 
-/* Asks for memory, which does no harm where there is none. Inlined before gcc looks: it takes a function that only
- * prefetches for one that does nothing, and drops the calls. */
+/* Prefetches `n` cache lines; invalid addresses are harmless. Always inlined, because gcc considers a function that
+ * only prefetches to have no effect and removes calls to it. */
 __attribute__((always_inline)) static inline void prefetch_lines(const void *at, unsigned n)
 {
     for (unsigned i = 0; i < n; i++)
         __builtin_prefetch((const void *)((uintptr_t)at + 64 * (uintptr_t)i));
 }
 
-/* Takes the body and the rotation with that id, and asks for the memory of both. */
+/* Selects a template and the rotation counters with the given id, and prefetches both. */
 static inline void reply_enter(const struct answer_reader *r, struct reply_set *from, const struct answer_body *b,
                                uint32_t rotation)
 {
@@ -62,43 +63,44 @@ static inline void reply_enter(const struct answer_reader *r, struct reply_set *
     __builtin_prefetch(from->positions, 1);
 }
 
+/* Selects and prefetches the template and the rotation counters of sel->node. */
 static inline void reply_open(const struct answer_reader *r, struct reply_set *from)
 {
     reply_enter(r, from, node_body(from->node), atomic_load_explicit(&from->node->rotation, memory_order_acquire));
 }
-/* From node and body to set and turn; takes the turn. Asks for the memory of the records. */
+/* Selects the RRset for `type` in the template, advances its rotation and prefetches its records. */
 void reply_choose(struct answer_reader *r, struct reply_set *from, uint16_t type);
-/* Places a chosen set, balanced, with its additional records: as much as fits. `owner`: a pointer to
- * the name that it answers for. */
+/* Writes as much as fits of the selected RRset, in rotation order, and of its additional records. `owner` is a
+ * compression pointer to the owner name. */
 void reply_put_set(struct response *y, const struct reply_set *from, uint16_t owner);
-/* NOERROR or NXDOMAIN without an answer: the domain's SOA. `name_at`: offset of the name in the packet that is denied,
- * of `name_len` bytes. */
+/* Writes the domain's SOA for a NODATA or NXDOMAIN response. `name_at` and `name_len` locate the denied name in the
+ * packet. */
 void reply_put_negative(struct response *y, const struct world_domain *d, size_t name_at, size_t name_len);
-/* One record as given, owner `owner`; sets TC if it does not fit. */
+/* Writes one answer record, or sets TC if it does not fit. `owner` is a compression pointer. */
 void reply_put_record(struct response *y, uint16_t owner, uint16_t type, uint16_t class, uint32_t ttl_s,
                       const void *rdata, uint16_t len);
 
-/* Nothing is published of q's name. May it be one that nobody asked for before: an id, or the name of an address? `d`:
- * its domain; NULL: none. */
+/* Test whether a queried name without a template may still exist: as an instance name, as the PTR name of an instance's
+ * address, or (response_needs_build) as either. `d` is the name's domain, or NULL if it is out of zone. */
 bool reply_has_in_roster(const struct response *y);
 bool reply_has_at_address(const struct response *y);
 static inline bool reply_is_unasked(const struct response *y, const struct world_domain *d)
 {
     const struct question *q = y->q;
     if (y->rq->round != 0)
-        return false; /* after a round there is no such name */
+        return false; /* A build was already attempted, so the name does not exist. */
     if (d != NULL && q->name_len > 1U + q->exact[0] + d->apex.len && reply_has_in_roster(y))
         return true;
     return (d == NULL || d->is_reverse) && reply_has_at_address(y);
 }
-/* Is another cluster to be asked? `body`: of q's name; it says that others may have somebody. */
+/* Marks an eligible query for failover to the clusters listed in its name's template. Returns true if it did. */
 bool reply_goes_elsewhere(struct response *y, const struct answer_body *body);
-/* The same if there is no such name in `d`, and some service has failover. True also if that is not known yet: its
- * service's answer is not built. */
+/* Like response_try_failover, for a name that does not exist in `d`. Also returns true if the query must be deferred
+ * because the template of the name's service is not built yet. */
 bool reply_nobody_goes_elsewhere(struct response *y, const struct world_domain *d);
-/* The answer from what was chosen for the question's name, whose node there is. */
+/* Writes the records for an existing name after response_select, following CNAMEs. */
 void answer_node(struct response *y, const struct reply_set *from);
-/* Class CH. */
+/* Answers a class CH query, or sets REFUSED. */
 void answer_chaos(struct response *y);
 
 #endif

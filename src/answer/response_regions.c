@@ -1,4 +1,4 @@
-/* The seldom halves of answer/response_regions.h: resolvers that ask for others, and regions that spill over. */
+/* The less common paths of region selection: EDNS Client Subnet and spillover. */
 #include "answer/response_regions.h"
 
 #include <string.h>

@@ -1,6 +1,5 @@
-/* Where a name's body depends on who asks (publish/regions.c draws how): from there to the one for the client's
- * region, and on to that of another region for those of its questions that are answered there. Internal to
- * answer/answer*. */
+/* Selects the template for the client's region and, during spillover, the region whose instances a query receives. See
+ * the diagram in publish/regions.c. Internal to answer/. */
 #ifndef ANSWER_RESPONSE_REGIONS_H
 #define ANSWER_RESPONSE_REGIONS_H
 
@@ -8,13 +7,14 @@
 
 struct reply_regions {
     struct answer_reader *reader;
-    const struct regions *regions; /* of the world; not NULL */
+    const struct regions *regions; /* The snapshot's region map; never NULL. */
     uint8_t round;
 };
 
-/* Of the subnet that the client asks for, whose scope is set. */
+/* Returns the region of the query's EDNS Client Subnet, and sets the scope prefix length for the response. */
 uint8_t reply_region_of_subnet(const struct regions *r, struct question *q);
 
+/* Returns the client's region, by Client Subnet or source address. Defaults to this server's region. */
 static inline uint8_t reply_region(const struct regions *r, const struct answer_item *item, struct question *q)
 {
     bool has_subnet = (q->extras & QUESTION_SUBNET) != 0 && q->subnet[SUBNET_SOURCE_AT] != 0;
@@ -22,7 +22,7 @@ static inline uint8_t reply_region(const struct regions *r, const struct answer_
     return region != 0 ? region : r->own;
 }
 
-/* True: reply_spill must follow. Both ask for the memory of what they find. */
+/* Selects and prefetches the client region's template. If it returns true, call response_spill_over next. */
 static inline bool reply_enter_region(const struct reply_regions *x, const struct answer_item *item, struct question *q,
                                       struct reply_set *from)
 {
@@ -35,11 +35,12 @@ static inline bool reply_enter_region(const struct reply_regions *x, const struc
     body_use(&other->is_used);
     if (other->body != NULL)
         reply_enter(x->reader, from, other->body, other->rotation);
-    else if (x->round < ANSWER_ROUNDS) /* beyond them what is for everybody is better than nothing */
+    else if (x->round < ANSWER_ROUNDS) /* Once the retries are used up, serve the non-regional template. */
         from->body = &body_cold;
     return other->is_spread;
 }
 
+/* Picks one region's template at random, in proportion to the spillover shares, and prefetches it. */
 void reply_spill(struct answer_reader *r, struct reply_set *from);
 
 #endif

@@ -1,12 +1,11 @@
-/* From a set of records to the bytes of an answer. The common case is one memcpy of a stretch of the set's ring; when
- * something has to be different from what was stored (a shorter TTL, another owner, the pointers of additional
- * records), it is patched in the packet.
+/* Copies an RRset from a template into a response. The common case is one memcpy from the record ring. A shorter TTL, a
+ * different owner and the owner pointers of additional records are then patched in the packet.
  *
- * Who comes first is decided by one number, the turn: a position that counts up, a random number, or zero. The same
- * turn gives the order of the additional records, which follow the answers.
+ * The rotation index (a counter, a random number or zero) selects the first record. Additional records follow in the
+ * same order as the answer records.
  *
- * What does not fit: additional records are left out, silently. Answers are cut at whole records; on UDP that sets TC,
- * on TCP it is the fair subset that 64 KiB can hold. */
+ * Additional records that do not fit are silently omitted. The answer section is truncated at a record boundary. Over
+ * UDP this sets TC; over TCP the client gets the rotating subset that fits in 64 KiB. */
 #include "answer/response.h"
 
 #include <string.h>
@@ -14,10 +13,10 @@
 #include "dns/name.h"
 #include "dns/wire.h"
 
-#define RECORD_LINES 4 /* asked for at once: the processor's own prefetcher follows once it has seen the beginning */
-#define EXTRA_ONE    (RR_FIXED + 16) /* an AAAA: additional records of a target in no more bytes are one record */
+#define RECORD_LINES 4 /* Cache lines of records to prefetch; the hardware prefetcher continues from there. */
+#define EXTRA_ONE    (RR_FIXED + 16) /* Size of an AAAA record. This many bytes cannot hold two additional records. */
 
-/* ── who comes first ── */
+/* ── RRset selection and rotation ── */
 
 static uint32_t set_turn(struct answer_reader *r, const struct reply_set *from)
 {
@@ -44,7 +43,7 @@ static uint32_t group_first(const struct answer_body *b, const struct body_group
     return slots[turn % g->n_slots];
 }
 
-/* Where record `i` of a group begins in its ring. */
+/* Returns the byte offset of record `i` in the group's ring. */
 static size_t rr_at(const struct reply_set *from, const struct body_group *g, uint32_t i)
 {
     if (from->set->rr_len != 0)
@@ -85,9 +84,9 @@ void reply_choose(struct answer_reader *r, struct reply_set *from, uint16_t type
     prefetch_lines((const uint8_t *)body_place(from->body, g->ring) + rr_at(from, g, from->first), RECORD_LINES);
 }
 
-/* ── answers ── */
+/* ── answer section ── */
 
-/* `n` records of the ring from `first` on, or as many as fit. Returns how many. */
+/* Copies up to `n` consecutive records, starting at `first`. Returns the number that fit. */
 static inline uint32_t put_run(struct response *y, const struct reply_set *from, const struct body_group *g,
                                uint32_t first, uint32_t n)
 {
@@ -130,8 +129,8 @@ static bool is_chosen(const uint16_t *chosen, uint32_t n, uint16_t i)
     return false;
 }
 
-/* Distinct records by weight: along the schedule from the turn on, or by lot. Steps are bounded: a heavy member may
- * fill long stretches, so what is missing after them is taken in the order of the ring. */
+/* Selects distinct records by weight, following the schedule or at random. A heavy member may fill long runs of the
+ * schedule, so the number of attempts is bounded and any remaining records are taken in ring order. */
 static uint32_t choose(const struct response *y, const struct reply_set *from, uint16_t chosen[BODY_PICKED_MAX])
 {
     const struct body_set *set = from->set;
@@ -159,7 +158,7 @@ __attribute__((noinline)) static uint32_t put_chosen(struct response *y, const s
     return placed;
 }
 
-/* Returns how many records were placed. */
+/* Writes answer records when a single memcpy is not enough. Returns the number written. */
 __attribute__((noinline)) static uint32_t put_parts(struct response *y, const struct reply_set *from)
 {
     return from->set->shape == BODY_PICKED ? put_chosen(y, from) : put_groups(y, from);
@@ -194,7 +193,7 @@ struct extras {
     bool is_ttl_patched;
 };
 
-/* Points the records of one stretch to their target's name. */
+/* Sets the owner pointer and, if needed, the TTL of one target's additional records. Returns their number. */
 static uint16_t patch_extra(uint8_t *at, const uint8_t *end, uint16_t pointer, const struct extras *x)
 {
     uint16_t n = 0;
@@ -207,7 +206,7 @@ static uint16_t patch_extra(uint8_t *at, const uint8_t *end, uint16_t pointer, c
     return n;
 }
 
-/* The same where the target is out of a pointer's reach (offset 16383, RFC 1035 section 4.1.4): owner names in full. */
+/* Writes additional records with uncompressed owners, for a target beyond offset 16383 (RFC 1035 section 4.1.4). */
 __attribute__((noinline)) static bool put_extra_in_full(struct response *y, const uint8_t *from, const uint8_t *end,
                                                         size_t target_at, const struct extras *x)
 {
@@ -218,7 +217,7 @@ __attribute__((noinline)) static bool put_extra_in_full(struct response *y, cons
     for (; from < end; n++) {
         size_t body = RR_FIXED - 2 + (size_t)wire_get16(from + RR_LEN_AT);
         if (name_len + body > reply_room(y)) {
-            y->at = start; /* all records of a target or none */
+            y->at = start; /* Roll back: include all of a target's records or none. */
             return false;
         }
         memcpy(y->at, name, name_len);
@@ -246,7 +245,7 @@ static bool put_extra(struct response *y, const uint8_t *from, const uint8_t *en
     return true;
 }
 
-/* Where the additional records of record `i` begin. */
+/* Returns the byte offset of the additional records that belong to record `i`. */
 static size_t extra_at(const struct reply_set *from, const struct body_group *g, uint32_t i)
 {
     if (g->extra_len != 0)
@@ -255,7 +254,7 @@ static size_t extra_at(const struct reply_set *from, const struct body_group *g,
     return at[i];
 }
 
-/* The common case: all of one length, as their targets are, and all fit. One memcpy, then the pointers. */
+/* Fast path for additional records of uniform length that all fit. Returns false if it does not apply. */
 static bool put_equal_extras(struct response *y, const struct body_group *g, size_t answers_at, uint32_t first,
                              const struct extras *x)
 {
@@ -277,8 +276,8 @@ static bool put_equal_extras(struct response *y, const struct body_group *g, siz
     return true;
 }
 
-/* Additional records of a group whose answers, from record `first` on, begin at `answers_at`. False when they no longer
- * fit. */
+/* Writes the additional records of a group whose answer records start with record `first` at packet offset
+ * `answers_at`. Returns false when the packet is full. */
 static bool put_group_extras(struct response *y, const struct body_group *g, size_t answers_at, uint32_t first,
                              const struct extras *x)
 {
@@ -307,7 +306,7 @@ __attribute__((noinline)) static void put_extras(struct response *y, size_t answ
     }
 }
 
-/* ── the whole ── */
+/* ── public interface ── */
 
 void reply_put_set(struct response *y, const struct reply_set *from, uint16_t owner)
 {
@@ -350,7 +349,7 @@ void reply_put_negative(struct response *y, const struct world_domain *d, size_t
 {
     const struct world_soa *soa = &d->soa;
     if (reply_room(y) < soa->len) {
-        y->flags |= DNS_TC; /* RFC 2181 section 9: what was required is missing */
+        y->flags |= DNS_TC; /* RFC 2181 section 9: a required record does not fit. */
         return;
     }
     memcpy(y->at, soa->bytes, soa->len);

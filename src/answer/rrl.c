@@ -1,8 +1,8 @@
-/* A token bucket as one number: the time at which everything that a network was given is paid for. Each answer puts it
- * off by 1/rate; one second of debt is the most.
+/* Each token bucket is stored as one number: the time at which it will be full again. A response advances that time by
+ * 1/rate seconds, to at most one second in the future.
  *
- * A network has its place in a row that its hash finds. When that is full of others, the one with the least debt
- * goes: who is limited has the most, so nobody gets out of it by asking in many names. */
+ * The table is set-associative. A full row evicts the bucket with the most tokens. A limited network has the fewest, so
+ * an attacker cannot reset its limit by sending from many other networks. */
 #include "answer/rrl.h"
 
 #include <stdio.h>
@@ -10,22 +10,22 @@
 
 #include "base/hash.h"
 
-#define ROWS     4096 /* 256 KB, touched by those that ask */
+#define ROWS     4096 /* 256 KB in total; pages are touched only when used. */
 #define PLACES   4
-#define SECOND   UINT64_C(1000000000) /* in ns */
+#define SECOND   UINT64_C(1000000000) /* In nanoseconds. */
 #define MS       UINT64_C(1000000)
 #define TELL_MS  1000
 #define OVER_MS  60000
-#define V4_BYTES 3 /* of an address that are its network */
+#define V4_BYTES 3 /* Leading address bytes that identify a network. */
 #define V6_BYTES 7
 
 struct rrl_bucket {
     uint64_t network;
-    uint64_t paid; /* ns */
+    uint64_t paid; /* Time at which the token bucket is full again. */
 };
 
 struct limiter {
-    uint64_t key, cost; /* cost: of an answer, in ns */
+    uint64_t key, cost; /* cost_ns is the time to regain the token for one response. */
     struct limited_networks *limited;
     struct rrl_bucket rows[ROWS][PLACES];
 };
@@ -52,7 +52,7 @@ void limiter_set_rate(struct limiter *l, uint32_t rate)
     l->cost = SECOND / rate;
 }
 
-/* ── networks as numbers: their bytes from the top, and at the end how many ── */
+/* ── network encoding: the prefix in the high bytes, its length in bytes in the lowest byte ── */
 
 static uint64_t network_of(const uint8_t *address, size_t len)
 {
@@ -73,9 +73,9 @@ char *limited_network_text(uint64_t network, char out[LIMITED_TEXT_MAX])
     return out;
 }
 
-/* ── who is limited ── */
+/* ── tracking of limited networks ── */
 
-/* Other workers may do the same: all look for the first free place, and only one gets it. */
+/* Records a limited network for logging. Concurrent workers race for the first free entry, and only one wins. */
 static void note(struct limited_networks *l, uint64_t network, uint64_t now_ms)
 {
     size_t free_at = LIMITED_MAX;

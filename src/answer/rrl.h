@@ -1,8 +1,8 @@
-/* Response rate limiting. Who sends a query over UDP can put somebody else's address on it, who then gets the answer.
- * So a network gets only so many answers a second, unless it is known that its clients are who they say.
+/* Response rate limiting (RRL). An attacker can spoof the source address of UDP queries to direct responses at a
+ * victim, so each network gets a limited number of responses per second unless its clients are verified.
  *
- * Networks are /24 of IPv4 and /56 of IPv6: who can forge one address of them can forge all. One limiter for each
- * worker, in a fixed table; which networks are limited now is told in one place for all workers, for the log. */
+ * A network is an IPv4 /24 or an IPv6 /56, since an attacker who can spoof one of its addresses can spoof them all.
+ * Each worker has its own fixed-size limiter. A table shared by all workers lists the limited networks for logging. */
 #ifndef ANSWER_RRL_H
 #define ANSWER_RRL_H
 
@@ -13,30 +13,31 @@
 
 #include "base/err.h"
 
-#define LIMITED_MAX      16 /* networks that are told of at a time */
-#define LIMITED_TEXT_MAX 32 /* "2001:db8:ffff:ff00::/56" */
+#define LIMITED_MAX      16 /* Maximum number of rate-limited networks tracked for logging. */
+#define LIMITED_TEXT_MAX 32 /* Buffer size for a string such as "2001:db8:ffff:ff00::/56". */
 
-/* Zeros at first. Workers write to it when a network is limited, once a second for each. */
+/* The networks that are being rate limited. Initialise to zero. Workers update each entry about once a second. */
 struct limited_networks {
     struct {
-        _Atomic uint64_t network; /* 0: free */
-        _Atomic uint64_t last_ms; /* when an answer was last held back */
-        bool is_told;             /* limited_review's own */
+        _Atomic uint64_t network; /* The encoded network prefix, or 0 for a free entry. */
+        _Atomic uint64_t last_ms; /* When a response to this network was last limited. */
+        bool is_told;             /* The start of limiting was reported. Private to rrl_report. */
     } at[LIMITED_MAX];
 };
 
-/* Tells which networks are limited since the last call, and which were not for a minute. One thread may do this. */
+/* Calls `report` for networks that are newly limited, or have not been limited for a minute. One thread only. */
 void limited_review(struct limited_networks *l, uint64_t now_ms, void (*tell)(uint64_t network, bool is_limited));
+/* Formats an encoded network in CIDR notation. Returns `out`. */
 char *limited_network_text(uint64_t network, char out[LIMITED_TEXT_MAX]);
 
 struct limiter;
 
-/* `key`: nobody may guess it. ERR_NOMEM. */
+/* Creates a limiter. The hash `key` must be unpredictable; `limited` is borrowed. Returns 0 or ERR_NOMEM. */
 int limiter_new(uint64_t key, struct limited_networks *limited, struct limiter **out) MUST_CHECK;
-void limiter_free(struct limiter *l); /* NULL is allowed */
-/* Answers a second, more than 0; as many may come at once after a pause. */
+void limiter_free(struct limiter *l); /* Accepts NULL. */
+/* Sets the responses allowed per second and network, which is also the burst size. `rate` must not be 0. */
 void limiter_set_rate(struct limiter *l, uint32_t rate);
-/* May this address, of 4 or 16 bytes, have one more answer? */
+/* Charges one response to the network of an address (4 or 16 bytes). Returns false if it is over the limit. */
 bool limiter_permits(struct limiter *l, const uint8_t *address, size_t len, uint64_t now_ms);
 
 #endif

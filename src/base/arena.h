@@ -14,12 +14,12 @@
 
 struct arena {
     struct arena_block *blocks; /* newest first */
-    size_t used, limit;         /* in bytes; a limit of 0 means none */
+    size_t used, limit;         /* Bytes allocated, and their limit (0 for unlimited). */
 };
 
-void *arena_alloc(struct arena *a, size_t size);                  /* uninitialised */
-void *arena_zalloc(struct arena *a, size_t size);                 /* zeroed */
-char *arena_copy(struct arena *a, const void *bytes, size_t len); /* appends a NUL */
+void *arena_alloc(struct arena *a, size_t size);                  /* Returns uninitialised memory. */
+void *arena_zalloc(struct arena *a, size_t size);                 /* Returns zeroed memory. */
+char *arena_copy(struct arena *a, const void *bytes, size_t len); /* Returns a NUL-terminated copy. */
 /* Invalidates all allocations and sets the limit for the following ones. */
 void arena_reset(struct arena *a, size_t limit);
 void arena_fini(struct arena *a);

@@ -1,8 +1,5 @@
-/* A growing byte buffer with a sticky error.
- *
- * Happy path: append, append, look at `failed` once. The memory doubles, and always has one spare byte, so that
- * buf_cstr can end the text without a failure of its own. What can go wrong is the limit or the memory: both set
- * `failed`, leave what was there, and make every later append do nothing. */
+/* The buffer grows by doubling and always has one spare byte, so buf_cstr can add the terminating NUL without
+ * allocating. */
 #include "base/buf.h"
 
 #include <stdarg.h>
@@ -32,7 +29,7 @@ void buf_reset(struct buf *b)
     b->failed = false;
 }
 
-/* Makes cap > need, the spare byte included. */
+/* Ensures capacity for `need` bytes plus a terminating NUL. Returns false if out of memory. */
 static bool grow(struct buf *b, size_t need)
 {
     if (need < b->cap)
@@ -117,7 +114,7 @@ const char *buf_cstr(struct buf *b)
     return (const char *)b->data;
 }
 
-/* One character that JSON wants escaped (RFC 8259 section 7); NULL for those that stand for themselves. */
+/* Returns the JSON escape sequence for `c` (RFC 8259 section 7), or NULL if it needs none. */
 static const char *json_escape(uint8_t c, char out[8])
 {
     switch (c) {
@@ -139,7 +136,7 @@ static const char *json_escape(uint8_t c, char out[8])
     }
 }
 
-/* How many bytes from `p` on stand for themselves and are ASCII: most texts are nothing else. */
+/* Returns the length of the leading run of ASCII that needs no escaping. This usually covers the whole string. */
 static size_t json_plain(const uint8_t *p, size_t len)
 {
     size_t n = 0;

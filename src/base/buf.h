@@ -1,5 +1,5 @@
-/* A byte buffer that grows up to a limit, with a sticky error: append straight through, check
- * `failed` once at the end. Used for replies and text; never on the DNS query path. */
+/* A growable byte buffer with an optional size limit. Errors are sticky, so the caller can append several times and
+ * check `failed` once at the end. It allocates memory and is therefore not used on the DNS query path. */
 #ifndef BASE_BUF_H
 #define BASE_BUF_H
 
@@ -12,27 +12,28 @@
 struct buf {
     uint8_t *data; /* owned; NULL while cap is 0 */
     size_t len, cap;
-    size_t limit; /* most bytes it may hold; 0: no limit */
-    bool failed;  /* an append did not fit or found no memory; later appends do nothing */
+    size_t limit; /* Maximum length in bytes, or 0 for unlimited. */
+    bool failed;  /* An append exceeded the limit or ran out of memory. Later appends are ignored. */
 };
 
+/* Initializes an empty buffer without allocating. buf_fini frees the contents. */
 void buf_init(struct buf *b, size_t limit);
 void buf_fini(struct buf *b);
-/* Keeps the memory, forgets content and error. */
+/* Clears the contents and the error flag, but keeps the memory. */
 void buf_reset(struct buf *b);
+/* These four functions append to the buffer. On error they set `failed` and leave the contents unchanged. */
 void buf_append(struct buf *b, const void *data, size_t len);
 void buf_puts(struct buf *b, const char *s);
 void buf_putc(struct buf *b, char c);
 void buf_printf(struct buf *b, const char *fmt, ...) PRINTF_LIKE(2, 3);
-/* Drops the first `n` bytes (n <= len), moving the rest down. */
+/* Removes the first `n` bytes (n <= len) and moves the rest to the front. */
 void buf_consume(struct buf *b, size_t n);
-/* Room for `n` more bytes at data + len, NULL (and failed) if it cannot be had. The caller adds to
- * len what it wrote. */
+/* Returns space for `n` more bytes at data + len, or sets `failed` and returns NULL. The caller must add the number of
+ * bytes that it writes to `len`. */
 uint8_t *buf_reserve(struct buf *b, size_t n);
-/* NUL-terminates without counting the NUL; returns "" when nothing could be stored. Valid until the
- * next append. */
+/* Returns the contents as a NUL-terminated string, valid until the next append. The NUL is not counted in `len`. */
 const char *buf_cstr(struct buf *b);
-/* Appends `s` as a JSON string with its quotes; bytes that are not UTF-8 become U+FFFD. */
+/* Appends `s` as a quoted JSON string. Invalid UTF-8 is replaced by U+FFFD. */
 void buf_json_string(struct buf *b, const char *s, size_t len);
 
 #endif

@@ -18,7 +18,8 @@ char *clock_format(uint64_t wall_us, enum clock_form form, char out[CLOCK_TEXT_M
 {
     static const char months[][4] = {"Jan", "Feb", "Mar", "Apr", "May", "Jun",
                                      "Jul", "Aug", "Sep", "Oct", "Nov", "Dec"};
-    static const char weekdays[][4] = {"Thu", "Fri", "Sat", "Sun", "Mon", "Tue", "Wed"}; /* from 1970-01-01 */
+    /* 1970-01-01 was a Thursday. */
+    static const char weekdays[][4] = {"Thu", "Fri", "Sat", "Sun", "Mon", "Tue", "Wed"};
     unsigned days = (unsigned)(wall_us / 1000000 / DAY_S), s = (unsigned)(wall_us / 1000000 % DAY_S);
     unsigned year = 1970 + days / DAYS_IN_400_YEARS * 400, month = 0, day = days % DAYS_IN_400_YEARS + 1;
     while (day > days_in_month(year, month)) {

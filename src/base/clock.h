@@ -6,9 +6,9 @@
 
 /* The clocks as read at the start of an event loop iteration. */
 struct loop_time {
-    uint64_t now_ms;  /* lease clock */
+    uint64_t now_ms;  /* Lease clock; see struct lease_clock. */
     uint64_t mono_ms; /* monotonic clock */
-    uint64_t wall_us; /* since 1970 */
+    uint64_t wall_us; /* Unix time in microseconds. */
 };
 
 static inline uint64_t clock_earlier(uint64_t a, uint64_t b)
@@ -31,16 +31,17 @@ enum clock_form {
 /* Formats microseconds since 1970 as UTC. Returns `out`. */
 char *clock_format(uint64_t wall_us, enum clock_form form, char out[CLOCK_TEXT_MAX]);
 
-/* The lease clock: follows clock_mono_ms but moves at most LEASE_CLOCK_STEP_MS per call of advance,
- * so that a process that was stopped or suspended does not wake up to expire everybody. One owner:
- * the control loop advances it once a turn. */
+/* The clock for lease deadlines. It follows the monotonic clock but advances by at most LEASE_CLOCK_STEP_MS at a time,
+ * so that a stopped or suspended process does not expire all leases when it resumes. Only the control thread advances
+ * it, once per event loop iteration. */
 #define LEASE_CLOCK_STEP_MS 1000
 
 struct lease_clock {
     uint64_t now_ms;
-    uint64_t mono_ms; /* clock_mono_ms at the last advance */
+    uint64_t mono_ms; /* Monotonic time of the last advance. */
 };
 
+/* Both functions take the current monotonic time. lease_clock_advance returns the new lease clock time. */
 void lease_clock_init(struct lease_clock *c, uint64_t mono_ms);
 uint64_t lease_clock_advance(struct lease_clock *c, uint64_t mono_ms);
 

@@ -1,4 +1,4 @@
-/* Free-running counters that one thread adds to and anybody reads: no atomic read-modify-write. */
+/* Counters that one thread increments and any thread may read. A single writer needs no atomic read-modify-write. */
 #ifndef BASE_COUNTER_H
 #define BASE_COUNTER_H
 

@@ -1,5 +1,5 @@
-/* Durations: digits, then a unit of this table. Nothing else is taken (no blanks, signs, fractions, sums such as
- * 1h30m), so that what one program writes every other reads the same. */
+/* The native duration syntax is digits followed by one unit. It excludes spaces, signs, fractions and compound forms
+ * such as 1h30m, so that all programs interpret a duration in the same way. */
 #include "base/duration.h"
 
 #include <inttypes.h>
@@ -7,7 +7,7 @@
 #include <stdio.h>
 #include <string.h>
 
-/* From the largest down: formatting takes the first that divides. */
+/* In descending order, because duration_format uses the first unit that divides the value. */
 static const struct duration_unit {
     const char *name;
     uint64_t ms;
@@ -63,7 +63,7 @@ char *duration_tell(uint64_t ms, char out[DURATION_TEXT_MAX])
     return out;
 }
 
-/* Adds one number with its unit to *us. Returns what follows, NULL if it is wrong. */
+/* Parses one number with its unit and adds it to *us. Returns the rest of the string, or NULL on a syntax error. */
 static const char *sum_part(const char *at, uint64_t *us)
 {
     static const struct {

@@ -1,4 +1,4 @@
-/* Durations as people write them: `500ms`, `30s`, `5m`, `1h`, `1d`; a bare number is seconds. */
+/* Parses and formats durations such as `500ms`, `30s`, `5m`, `1h` and `1d`. A number without a unit means seconds. */
 #ifndef BASE_DURATION_H
 #define BASE_DURATION_H
 
@@ -8,14 +8,15 @@
 
 #define DURATION_TEXT_MAX 24
 
-/* ERR_BADARG for anything else, also for negative, fractional or overflowing values. */
+/* Parses an integer with an optional unit. Returns ERR_BADARG for invalid, negative, fractional or overflowing
+ * values. */
 int duration_parse(const char *text, uint64_t *ms) MUST_CHECK;
-/* Also sums and fractions, as Consul writes them: "1m30s", "1.5s", "0s". ERR_BADARG, too, if it is no whole number of
- * ms. */
+/* Like duration_parse, but also accepts Consul's compound and fractional forms, such as "1m30s" and "1.5s". Returns
+ * ERR_BADARG unless the result is a whole number of milliseconds. */
 int duration_parse_sum(const char *text, uint64_t *ms) MUST_CHECK;
-/* The shortest exact form: 1500 -> "1500ms", 90000 -> "90s", 120000 -> "2m". Returns `out`. */
+/* Formats a duration in its shortest exact form: 1500 -> "1500ms", 90000 -> "90s", 120000 -> "2m". Returns `out`. */
 char *duration_format(uint64_t ms, char out[DURATION_TEXT_MAX]);
-/* For people, how long something took: its two largest units, rounded down: 132900 -> "2m12s", 11824000 -> "3h17m".
+/* Formats a duration for display, rounded down to its two largest units: 132900 -> "2m12s", 11824000 -> "3h17m".
  * Returns `out`. */
 char *duration_tell(uint64_t ms, char out[DURATION_TEXT_MAX]);
 

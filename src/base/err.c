@@ -1,7 +1,5 @@
-/* Error codes and their texts, from the one table in err.h.
- *
- * A callee that fails fills the caller's `struct err` and returns the code; whoever knows the peer prints it. Texts may
- * quote foreign bytes, so control bytes are replaced here: one error stays one line in a log and in a RESP error. */
+/* Error messages may quote untrusted input. Control characters are therefore replaced, so that a message remains a
+ * single line in the log and in a RESP error reply. */
 #include "base/err.h"
 
 #include <stdarg.h>

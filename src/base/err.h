@@ -1,5 +1,5 @@
-/* Error codes, one table. Functions that can fail return 0 or a negative code and are marked
- * MUST_CHECK; details for people travel in a `struct err`, never in a log line of the callee. */
+/* Error codes. Functions that can fail return 0 or a negative code and are marked MUST_CHECK. They return details in a
+ * `struct err` and leave logging to the caller. */
 #ifndef BASE_ERR_H
 #define BASE_ERR_H
 
@@ -8,7 +8,7 @@
 #define MUST_CHECK             __attribute__((warn_unused_result))
 #define PRINTF_LIKE(fmt, args) __attribute__((format(printf, fmt, args)))
 
-/*       name             value  word for the wire  meaning */
+/* Columns: constant, value, prefix of the protocol's error reply, generic message. */
 #define ERR_TABLE(X)                                                                                                   \
     X(ERR_NOMEM, -1, "UNAVAILABLE", "out of memory")                                                                   \
     X(ERR_BADARG, -2, "BADARG", "invalid argument")                                                                    \
@@ -31,20 +31,20 @@ enum err_code {
 
 #define ERR_TEXT_MAX 240
 
-/* A failure explained: which argument, what would be right. Caller's memory; a callee writes it
- * only when it fails. Functions that take one accept NULL. */
+/* An error code with a message for the user. The caller provides the struct, or NULL, and the callee fills it in only
+ * on failure. */
 struct err {
     int code;
-    char text[ERR_TEXT_MAX]; /* NUL-terminated, one line, cut if longer */
+    char text[ERR_TEXT_MAX]; /* One NUL-terminated line, truncated if necessary. */
 };
 
 /* Writes `code` and the formatted text to `e` (may be NULL) and returns `code`. */
 int err_set(struct err *e, int code, const char *fmt, ...) PRINTF_LIKE(3, 4);
 
-/* The general meaning of a code; never NULL. */
+/* Returns the generic message for an error code. Never returns NULL. */
 const char *err_meaning(int code);
 
-/* The first word of a protocol error: "BADARG", "NOLEASE"; never NULL. */
+/* Returns the first word of the protocol's error reply, such as "BADARG" or "NOLEASE". Never returns NULL. */
 const char *err_word(int code);
 
 #endif

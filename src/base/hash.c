@@ -1,5 +1,4 @@
-/* Bytes as they lie somewhere, with anything behind them: whole blocks are taken from there, the last one from a copy.
- * The result is hash_padded's. */
+/* Hashes unpadded input. A partial last block is copied and zero-padded, so the result equals that of hash_padded. */
 #include "base/hash.h"
 
 static uint64_t load64(const uint8_t *p)

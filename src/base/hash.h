@@ -1,9 +1,9 @@
-/* Keyed 64-bit hash of bytes. The key is random per process, because names come from the network:
- * nobody outside can choose names that collide. Not cryptographic.
+/* A keyed, non-cryptographic 64-bit hash. Names come from the network, so each process uses a random key to prevent
+ * attackers from choosing names that collide.
  *
- * 16 bytes per step, each step a folded 64x64 product. A folded product forgets everything when one factor is zero. If
- * the factor held a public constant, anybody could send bytes that cancel it and so make names collide under every key.
- * Therefore both factors hold secrets: a word derived from the key on one side, the running state on the other. */
+ * Each step consumes 16 bytes with a 64x64-bit multiplication. A zero factor would erase the state, so if a factor
+ * depended only on the input and a public constant, an attacker could cause collisions under every key. Both factors
+ * therefore include a secret: a word derived from the key in one, and the running state in the other. */
 #ifndef BASE_HASH_H
 #define BASE_HASH_H
 
@@ -11,20 +11,21 @@
 #include <stdint.h>
 #include <string.h>
 
-#define HASH_BLOCK 16 /* bytes of a step */
+#define HASH_BLOCK 16 /* Bytes consumed per step. */
 #define HASH_C1    UINT64_C(0xa0761d6478bd642f)
 #define HASH_C2    UINT64_C(0x8ebc6af09c88c6e3)
 
-/* Mixes two words by a 128-bit product folded in half. */
+/* Mixes two words: returns the XOR of the two halves of their 128-bit product. */
 static inline uint64_t hash_mix(uint64_t a, uint64_t b)
 {
     __uint128_t p = (__uint128_t)a * b;
     return (uint64_t)p ^ (uint64_t)(p >> 64);
 }
 
+/* Hashes `len` bytes without reading past their end. */
 uint64_t hash_bytes(const void *data, size_t len, uint64_t key);
 
-/* The same of bytes that have zeros behind them up to the next multiple of HASH_BLOCK. */
+/* A faster equivalent of hash_bytes for input that is zero-padded to a multiple of HASH_BLOCK. */
 static inline uint64_t hash_padded(const void *data, size_t len, uint64_t key)
 {
     const uint64_t secret = hash_mix(key ^ HASH_C1, HASH_C2) | 1;

@@ -1,4 +1,4 @@
-/* The writer of JSON. Keys are constants and written as they are; every other text is escaped. */
+/* The JSON writer. Constant keys are written verbatim; all other strings are escaped. */
 #include "base/json.h"
 
 #include <inttypes.h>
@@ -30,7 +30,7 @@ static void colon(struct json *j)
     buf_append(j->out, ": ", j->is_pretty ? 2 : 1);
 }
 
-/* What a value begins with. */
+/* Writes the comma, indentation and key that precede a value. */
 static void begin_value(struct json *j, const char *key)
 {
     member(j);

@@ -1,4 +1,4 @@
-/* Writes JSON straight into a buffer, compact or indented by four blanks. Commas and line ends come by themselves:
+/* Writes JSON directly to a buffer, compact or indented by four spaces. Commas and newlines are added automatically:
  *
  *     struct json j = json_begin(&reply->body, is_pretty);
  *     json_open(&j, NULL, '{');
@@ -8,7 +8,7 @@
  *     json_close(&j, ']');
  *     json_close(&j, '}');
  *
- * `key` is a constant of plain ASCII, or NULL in lists. Errors stick in the buffer. */
+ * `key` is an ASCII constant that needs no escaping, or NULL inside an array. Errors set the buffer's `failed` flag. */
 #ifndef BASE_JSON_H
 #define BASE_JSON_H
 
@@ -22,8 +22,8 @@ struct json {
     struct buf *out;
     unsigned depth;
     bool is_pretty;
-    bool has_member; /* of the innermost object or list */
-    bool has_name;   /* its value comes next */
+    bool has_member; /* The innermost open object or array is not empty. */
+    bool has_name;   /* json_name has written a key, and its value comes next. */
 };
 
 static inline struct json json_begin(struct buf *out, bool is_pretty)
@@ -33,14 +33,15 @@ static inline struct json json_begin(struct buf *out, bool is_pretty)
 
 void json_open(struct json *j, const char *key, char bracket);
 void json_close(struct json *j, char bracket);
-void json_text(struct json *j, const char *key, const char *text); /* NULL: null */
+void json_text(struct json *j, const char *key, const char *text); /* Writes null if `text` is NULL. */
 void json_int(struct json *j, const char *key, int64_t n);
 void json_uint(struct json *j, const char *key, uint64_t n);
 void json_bool(struct json *j, const char *key, bool is);
-/* A value, or several members, that are JSON already, compact: not for a pretty writer. */
+/* Writes compact JSON that is already encoded: one value or several members. Do not use with is_pretty. */
 void json_raw(struct json *j, const char *key, const char *raw, size_t len);
-/* A key that came from outside; its value follows, with key NULL. */
+/* Escapes and writes an untrusted key. The caller then writes the value with a NULL key. */
 void json_name(struct json *j, const char *name);
+/* Writes a string member with an untrusted key. */
 void json_text_named(struct json *j, const char *name, const char *text);
 
 #endif

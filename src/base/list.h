@@ -38,7 +38,7 @@ static inline void list_push(struct list *head, struct list *node)
     head->prev = node;
 }
 
-/* Leaves `node` as an empty list, so that removing it again is harmless. */
+/* Unlinks `node` and reinitializes it, so that removing it again is harmless. */
 static inline void list_remove(struct list *node)
 {
     node->prev->next = node->next;
@@ -46,7 +46,7 @@ static inline void list_remove(struct list *node)
     list_init(node);
 }
 
-/* Moves every node of `from` to the tail of `to`; `from` is empty then. */
+/* Moves all nodes of `from` to the tail of `to`, leaving `from` empty. */
 static inline void list_splice(struct list *to, struct list *from)
 {
     if (list_is_empty(from))

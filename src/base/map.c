@@ -1,17 +1,14 @@
-/* Chained hash map. Entries belong to the user, who embeds the node: nothing is allocated per entry, and the only
- * allocation that can fail is the bucket array, where failing to grow just means longer chains.
- *
- * It grows by linear hashing (Litwin 1980): each insert that finds the map full adds one bucket and moves to it what
- * belongs there from one other, so no insert ever touches more than a chain, however many entries there are. With 2^k
- * <= n_buckets < 2^(k+1), hash bits up to k choose among the buckets that there are; those that are still to come are
- * bucket i - 2^k for the time being:
+/* The map grows by linear hashing (Litwin 1980). An insert into a full map adds one bucket and splits one existing
+ * chain, so its cost does not depend on the size of the map. With 2^k <= n_buckets < 2^(k+1), the low k+1 bits of the
+ * hash select bucket i. If that bucket does not exist yet, bucket i - 2^k is used instead:
  *
  *     n_buckets = 6       0   1   2   3   4   5   (6)  (7)      3 bits of the hash
  *                                 ^   ^            |    |
- *                                 +---|------------+    |       the next to be added is 6, split off from 2
+ *                                 +---|------------+    |       bucket 6 is added next, by splitting bucket 2
  *                                     +-----------------+
  *
- * The array itself doubles by realloc, which for big ones is a move of pages, not of bytes. */
+ * The bucket array is the only allocation. It doubles with realloc, which remaps large arrays instead of copying
+ * them. */
 #include "base/map.h"
 
 #include <stdbool.h>
@@ -21,7 +18,7 @@
 
 #define MAP_BUCKETS_MIN 16
 
-/* 2^k, the highest power of two that is not above n. */
+/* Returns the largest power of two that is not greater than n. */
 static size_t power_below(size_t n)
 {
     return (size_t)1 << (63 - __builtin_clzll(n));
@@ -78,7 +75,7 @@ struct map_node *map_next(const struct map_node *n)
     return at;
 }
 
-/* Room for one bucket more: the array doubles whenever it is full, which it is at powers of two. */
+/* Ensures capacity for one more bucket. The array is full, and is doubled, when n_buckets is a power of two. */
 static bool has_room(struct map *m)
 {
     if (m->n_buckets != power_below(m->n_buckets))
@@ -90,7 +87,7 @@ static bool has_room(struct map *m)
     return true;
 }
 
-/* Adds a bucket and gives it its entries. */
+/* Adds a bucket by splitting an existing chain. */
 static void grow(struct map *m)
 {
     if (!has_room(m))

@@ -1,5 +1,5 @@
-/* Intrusive chained hash map. The user computes the 64-bit hash, embeds a map_node and compares
- * keys itself, so any key type works and inserting never allocates an entry:
+/* An intrusive chained hash map. The caller embeds a map_node, computes the 64-bit hash and compares the keys, so any
+ * key type works and an insert never allocates an entry:
  *
  *     struct user { struct map_node node; char name[16]; };
  *     uint64_t h = hash_bytes(name, strlen(name), key);
@@ -7,7 +7,7 @@
  *         if (strcmp(CONTAINER_OF(n, struct user, node)->name, name) == 0) ...
  *     map_insert(&m, &user->node, h);
  *
- * Growing may fail for lack of memory; the map then goes on with longer chains. */
+ * If there is no memory to grow, the map keeps working with longer chains. */
 #ifndef BASE_MAP_H
 #define BASE_MAP_H
 
@@ -27,22 +27,23 @@ struct map {
     size_t len;
 };
 
-int map_init(struct map *m) MUST_CHECK; /* ERR_NOMEM: as if it were zeroed, and map_each finds nothing */
-/* Frees the buckets only; the entries are the user's. */
+int map_init(struct map *m) MUST_CHECK; /* On ERR_NOMEM the map is zeroed, and map_each is still safe. */
+/* Frees only the buckets. The caller owns the entries. */
 void map_fini(struct map *m);
-/* First entry with exactly this hash, or NULL. */
+/* Returns the first entry with exactly this hash, or NULL. */
 struct map_node *map_first(const struct map *m, uint64_t hash);
-/* Asks the memory for what map_first will read, in two steps: some time after the first the bucket is there, and the
- * second can ask for the entry that it leads to. */
+/* Prefetch the memory that map_first will read. Call map_prefetch_bucket first; once the bucket has had time to reach
+ * the CPU cache, map_prefetch_first prefetches its first entry. */
 void map_prefetch_bucket(const struct map *m, uint64_t hash);
 void map_prefetch_first(const struct map *m, uint64_t hash);
-/* Next entry with the same hash, or NULL. */
+/* Returns the next entry with the same hash, or NULL. */
 struct map_node *map_next(const struct map_node *n);
+/* Inserts `n` without checking for duplicates. Cannot fail. */
 void map_insert(struct map *m, struct map_node *n, uint64_t hash);
-/* `n` must be in the map. */
+/* Removes `n`, which must be in the map. */
 void map_remove(struct map *m, struct map_node *n);
-/* Every entry once, in no order: NULL starts, NULL ends. The entry returned may be removed before
- * the next call only if its successor was fetched first. */
+/* Iterates in unspecified order: pass NULL for the first entry; returns NULL after the last. To remove an entry during
+ * the iteration, fetch the next one first. */
 struct map_node *map_each(const struct map *m, const struct map_node *after);
 
 /* Returns the entry that embeds `node` at `offset`, or NULL if `node` is NULL. */

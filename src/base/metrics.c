@@ -55,7 +55,7 @@ void metric_sample(struct metric_sink *sink, uint64_t value, ...)
     for (const char *label; (label = va_arg(args, const char *)) != NULL; has_labels = true) {
         const char *text = va_arg(args, const char *);
         buf_printf(sink->out, "%c%s=", has_labels ? ',' : '{', label);
-        buf_json_string(sink->out, text, strlen(text)); /* Both formats escape printable text alike. */
+        buf_json_string(sink->out, text, strlen(text)); /* JSON and Prometheus escape printable text in the same way. */
     }
     va_end(args);
     if (has_labels)

@@ -1,8 +1,5 @@
-/* Finds the word that was probably meant, for error messages that say what would be right.
- *
- * The optimal string alignment distance: the usual table of edits, three rows of it at a time, where two swapped
- * neighbours count as one edit, because that is how people mistype. Words come from users, so their length is bounded
- * first: nothing is near to a word longer than NEAREST_WORD_MAX. */
+/* Computes the optimal string alignment distance, keeping three rows of the matrix. Swapping two adjacent letters is a
+ * common typing error and counts as one edit. The input is untrusted, so its length is limited to NEAREST_WORD_MAX. */
 #include "base/nearest.h"
 
 #include <stdint.h>
@@ -24,7 +21,7 @@ size_t nearest_distance(const char *a, const char *b)
     size_t len_a = strnlen(a, NEAREST_WORD_MAX + 1), len_b = strnlen(b, NEAREST_WORD_MAX + 1);
     if (len_a > NEAREST_WORD_MAX || len_b > NEAREST_WORD_MAX)
         return SIZE_MAX;
-    size_t rows[3][NEAREST_WORD_MAX + 1]; /* of the words' first i letters against the first j; i modulo 3 */
+    size_t rows[3][NEAREST_WORD_MAX + 1]; /* rows[i % 3][j] is the distance between a[0..i) and b[0..j). */
     for (size_t j = 0; j <= len_b; j++)
         rows[0][j] = j;
     for (size_t i = 1; i <= len_a; i++) {

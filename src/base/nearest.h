@@ -1,16 +1,15 @@
-/* The word that was probably meant: the nearest of a table to what somebody typed.
+/* Suggests a correction for a mistyped word by finding the closest of several candidates.
  *
  *     struct nearest n;
  *     nearest_init(&n, "tll");
  *     for (each row) nearest_offer(&n, row->key);
- *     if (nearest_best(&n) != NULL) ... "did you mean \"%s\"?"
- */
+ *     if (nearest_best(&n) != NULL) ... "did you mean \"%s\"?" */
 #ifndef BASE_NEAREST_H
 #define BASE_NEAREST_H
 
 #include <stddef.h>
 
-#define NEAREST_WORD_MAX 63 /* longer words are near to nothing */
+#define NEAREST_WORD_MAX 63 /* Longer words never match. */
 
 struct nearest {
     const char *given;
@@ -18,13 +17,13 @@ struct nearest {
     size_t distance;
 };
 
-/* Both pointers and the words offered are borrowed until the last use. */
+/* The input and the candidate strings are not copied and must stay valid while `n` is in use. */
 void nearest_init(struct nearest *n, const char *given);
 void nearest_offer(struct nearest *n, const char *word);
-/* NULL if no word offered is near: at most a third of its letters may differ, but one always may. */
+/* Returns the closest candidate, or NULL if none is within max(1, candidate length / 3) edits of the input. */
 const char *nearest_best(const struct nearest *n);
 
-/* Letters to insert, remove, change or swap with their neighbour to make `b` of `a`; case does not count. */
+/* Returns the case-insensitive edit distance: insertions, deletions, substitutions and adjacent transpositions. */
 size_t nearest_distance(const char *a, const char *b);
 
 #endif

@@ -1,28 +1,28 @@
-/* Why it is safe. Both sides store, then fence, then load what the other one stores: the control thread unpublishes and
- * looks at `seen`, a reader sets `seen` and looks at what is published. So at least one of them sees the other.
+/* Memory ordering. Each side stores, executes a fence, and then loads the other side's variable: the control thread
+ * unpublishes an object and reads `seen`, while a reader sets `seen` and reads the published pointers. At least one
+ * side therefore observes the other's store. The control thread can find a reader in three states:
  *
- * - The control thread finds a reader offline that has just come online: then the reader finds only what is published
- *   now.
- * - It finds a reader in an older epoch: the reader may hold what was unpublished, and is waited for.
- * - It finds a reader in this epoch: the reader has read `epoch` (acquire) after it was stored (release), so it has
- *   seen what was unpublished before, too.
+ * - Offline. If the reader has just come online, it sees only the pointers that are published now.
+ * - In an older epoch. The reader may hold an unpublished object, so the grace period continues.
+ * - In the current epoch. The reader loaded `epoch` (acquire) after it was stored (release), so it also sees all
+ *   earlier unpublishing.
  *
- * Both stores to `seen` release what the reader did before, and the control thread's load acquires it: the reader's
- * last look at an object comes before its free. */
+ * Both stores to `seen` are releases and the control thread's load is an acquire, so a reader's last access to an
+ * object happens before the object is freed. */
 #include "base/rcu.h"
 
 #include <stdbool.h>
 #include <stddef.h>
 
-/* gcc's ThreadSanitizer does not model fences and warns of each one. It need not: it follows the releases and acquires
- * above, and the fence, which it does execute, only keeps a store from being delayed beyond a load. */
+/* ThreadSanitizer does not model fences, so gcc warns about each one. This is harmless: the sanitizer tracks the
+ * release and acquire operations, and the fences, which still execute, only prevent store-load reordering. */
 #ifdef __SANITIZE_THREAD__
 #pragma GCC diagnostic ignored "-Wtsan"
 #endif
 
 void grace_init(struct grace *g)
 {
-    *g = (struct grace){.epoch = 1}; /* 0 would look like offline */
+    *g = (struct grace){.epoch = 1}; /* Epoch 0 is reserved to mark a reader as offline. */
 }
 
 void grace_add(struct grace *g, struct grace_reader *r)

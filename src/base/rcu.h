@@ -1,16 +1,16 @@
-/* When may be freed what readers could see? A grace period, in the manner of quiescent-state-based RCU:
+/* Quiescent-state-based RCU: delays freeing memory until no reader thread can still hold a pointer to it.
  *
  *     reader    ──online┄┄┄┄┄┄┄┄┄┄┄┄offline──────────online┄┄┄┄┄┄┄┄offline──
  *               seen = 4            seen = 0         seen = 5
- *     control   ─────────unpublish, flush: epoch = 5, look ▲ ─── flush: look ▲ free
+ *     control   ────────unpublish, flush: epoch = 5, check ▲ ── flush: check ▲ free
  *
- * A reader holds pointers to published memory only while it is online, that is from one poll to the next. What was
- * unpublished before an epoch began is held by nobody when every reader is offline or came online in it. One grace
- * period runs at a time; what is retired meanwhile waits for the next one. Nothing here allocates, waits or has a
- * thread of its own: the control thread looks when it flushes.
+ * A reader holds pointers to published memory only while it is online, that is, between two polls. Memory that was
+ * unpublished before an epoch began can be freed once every reader is offline or has come online in that epoch. One
+ * grace period runs at a time; objects retired during it wait for the next. The implementation never allocates or
+ * blocks and has no thread: the control thread checks the readers in rcu_flush.
  *
- * A reader that stays online (its thread was stopped, or waits for a page from a disk) ends all this for as long: the
- * caller bounds what it retires meanwhile. */
+ * A reader that stays online, because it was stopped or is waiting on a page fault, delays all reclamation. The caller
+ * must limit how much memory it retires in that case. */
 #ifndef BASE_RCU_H
 #define BASE_RCU_H
 
@@ -20,27 +20,28 @@
 #include "base/rcu_retire.h"
 
 struct grace_reader {
-    _Atomic uint64_t seen; /* the epoch in which it came online; 0: offline */
+    _Atomic uint64_t seen; /* Epoch in which the reader came online, or 0 while it is offline. */
     struct grace_reader *next;
 };
 
 struct grace {
-    _Atomic uint64_t epoch;      /* grows by one with every grace period */
-    struct grace_reader *first;  /* all readers; none comes or goes while there are threads */
-    struct retire_batch waiting; /* for the grace period `epoch` to end */
+    _Atomic uint64_t epoch;      /* Incremented at the start of each grace period. */
+    struct grace_reader *first;  /* List of all readers. It must not change while their threads run. */
+    struct retire_batch waiting; /* Objects to free when the current grace period ends. */
 };
 
+/* Initialize `g` and register every reader before starting the reader threads. */
 void grace_init(struct grace *g);
 void grace_add(struct grace *g, struct grace_reader *r);
 
-/* Reader's thread: from now on it may follow published pointers. It must be offline. */
+/* Called by an offline reader thread before it accesses published memory. */
 void grace_online(const struct grace *g, struct grace_reader *r);
-/* Reader's thread: it holds none any more. */
+/* Called by a reader thread when it no longer holds pointers to published memory. */
 void grace_offline(struct grace_reader *r);
 
-/* Control thread. Frees what the grace period that is over has waited for, and begins one for `*b`, if there is any and
- * none runs. Otherwise `*b` stays as it is and grows until a later flush. What was retired must have been unpublished
- * by release stores before. */
+/* Frees the objects whose grace period has ended. If no grace period is running, takes over the objects in `*b` and
+ * starts one; otherwise `*b` is left for a later call. The objects must already have been unpublished with release
+ * stores. Control thread only. */
 void grace_flush(struct grace *g, struct retire_batch *b);
 
 #endif

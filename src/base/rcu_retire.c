@@ -1,5 +1,4 @@
-/* A batch is chained through its objects. Their sizes are asked of the allocator, so that no object has to remember its
- * own. */
+/* A batch is an intrusive list. Object sizes come from malloc_usable_size, so objects do not have to store them. */
 #include "base/rcu_retire.h"
 
 #include <malloc.h>

@@ -1,23 +1,23 @@
-/* Memory that readers may still look at: collected while names are published, freed together once no reader can hold
- * any of it (base/rcu.h says when). Every object that can be retired is a single allocation that begins with a
- * `struct retired`, so retiring never allocates and cannot fail. Control thread only. */
+/* Collects unpublished objects that readers may still be using, to be freed together after an RCU grace period
+ * (base/rcu.h). Each object is a single allocation that starts with a `struct retired`, so retiring never allocates and
+ * cannot fail. Control thread only. */
 #ifndef BASE_RCU_RETIRE_H
 #define BASE_RCU_RETIRE_H
 
 #include <stddef.h>
 
 struct retired {
-    struct retired *next; /* once it is retired, and before that its owner's; readers never look at it */
+    struct retired *next; /* Links the batch. The owner may use it before retirement; readers never do. */
 };
 
 struct retire_batch {
     struct retired *first;
-    size_t bytes; /* that freeing it gives back */
+    size_t bytes; /* Total allocated size of the objects. */
 };
 
-/* No new reader can find `object` any more. */
+/* Adds `object` to the batch, which takes ownership. New readers must no longer be able to reach it. */
 void retire(struct retire_batch *b, struct retired *object);
-/* Frees at once what no reader holds, or ever saw. */
+/* Frees all objects in the batch immediately. No reader may hold a pointer to any of them. */
 void retire_now(struct retire_batch *b);
 
 #endif

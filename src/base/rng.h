@@ -1,5 +1,5 @@
-/* Small seeded generator (a Weyl sequence through a folded product). Injected wherever jitter or a
- * random choice is needed, so that tests repeat. Not for secrets: those use getrandom(2). */
+/* A small seeded random number generator: a Weyl sequence passed through hash_mix. It is injected wherever jitter or a
+ * random choice is needed, so that tests are reproducible. Use getrandom(2) for secrets. */
 #ifndef BASE_RNG_H
 #define BASE_RNG_H
 
@@ -17,7 +17,7 @@ static inline uint64_t rng_u64(struct rng *r)
     return hash_mix(r->state, r->state ^ UINT64_C(0xe7037ed1a0b428db));
 }
 
-/* Uniform in [0, n), n >= 1, by multiplication (bias below n / 2^32). */
+/* Returns a uniform random number in [0, n), for n >= 1. The bias is below n / 2^32. */
 static inline uint32_t rng_below(struct rng *r, uint32_t n)
 {
     return (uint32_t)(((rng_u64(r) >> 32) * n) >> 32);

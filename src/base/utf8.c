@@ -1,5 +1,5 @@
-/* The table of well-formed byte sequences, RFC 3629 section 4. What makes it more than a count of lead bits is the
- * second byte: its range excludes overlong forms (E0, F0), surrogates (ED) and values past U+10FFFF (F4). */
+/* The table lists the valid byte sequences of RFC 3629 section 4. The range of the second byte excludes overlong
+ * encodings (lead bytes E0 and F0), surrogates (ED) and values above U+10FFFF (F4). */
 #include "base/utf8.h"
 
 static const struct utf8_row {

@@ -1,19 +1,17 @@
-/* The timing wheel of wheel.h.
- *
- * Happy path: arming computes the tick at which the entry fires (rounded up: never early), picks level and slot from
- * the highest byte in which it differs from the current tick, and links it in. Popping jumps from one occupied slot to
- * the next until it passes `now`. Because levels are chosen by byte position, the first occupied slot after the current
- * one, looked for from level 0 upwards, begins before all others; so jumps over idle time cost nothing.
+/* Arming rounds the deadline up to a tick, and selects the level and slot from the highest byte in which that tick
+ * differs from the current one. Popping jumps between occupied slots until it passes the current time. The first
+ * occupied slot after the current one, searching from level 0 upwards, is always the earliest, so skipping idle time is
+ * free.
  *
  *     level 0                  level 1                 level 2
- *     tick & ff, in order      the next 256-tick runs  ...
+ *     one tick per slot        256 ticks per slot      ...
  *     |----now####|            |##########|            |#### ...
  *
- * A slot of a higher level is spread in batches, because the leases of a million instances may lie in one. Time stands
- * still at its beginning meanwhile; what other slots hold comes later by as long as the spreading takes.
+ * A higher-level slot may hold a million leases, so it cascades in batches. Meanwhile the wheel stays at the slot's
+ * first tick, which delays the entries of later slots.
  *
- * The `used` bits say which slots may have entries. Disarming leaves the bit alone (an entry does not know its slot),
- * so a set bit is looked behind; time clears it when it passes. */
+ * An entry does not record its slot, so disarming cannot clear the slot's bit in `used`. A search must therefore check
+ * that a marked slot really has entries. The bit is cleared when time passes the slot. */
 #include "base/wheel.h"
 
 #include <string.h>
@@ -23,9 +21,9 @@
 #define LEVEL_BITS 8
 #define FAR_BITS   (WHEEL_LEVELS * LEVEL_BITS)
 #define FAR_MASK   ((UINT64_C(1) << FAR_BITS) - 1)
-#define BATCH      2048 /* entries of a slot placed again by one pop: some 0.1 ms when none is in a cache */
+#define BATCH      2048 /* Entries cascaded per wheel_pop: about 0.1 ms with a cold CPU cache. */
 
-/* The first tick at which everything up to `deadline_ms` has passed. */
+/* Converts a deadline to a tick, rounding up. */
 static uint64_t tick_of(uint64_t deadline_ms)
 {
     return deadline_ms / WHEEL_TICK_MS + (deadline_ms % WHEEL_TICK_MS != 0);
@@ -57,7 +55,7 @@ bool wheel_is_armed(const struct wheel_entry *e)
     return !list_is_empty(&e->link);
 }
 
-/* Links an entry that is in no list to where its deadline belongs at the current tick. */
+/* Inserts an unlinked entry into the list or slot that matches its deadline. */
 static void place(struct wheel *w, struct wheel_entry *e)
 {
     uint64_t tick = tick_of(e->deadline_ms);
@@ -68,7 +66,7 @@ static void place(struct wheel *w, struct wheel_entry *e)
     uint64_t differs = tick ^ w->tick;
     if (differs > FAR_MASK) {
         if (list_is_empty(&w->far))
-            w->far_tick = UINT64_MAX; /* that of entries since disarmed may lie in the past */
+            w->far_tick = UINT64_MAX; /* The old bound came from disarmed entries and may be in the past. */
         if ((tick & ~FAR_MASK) < w->far_tick)
             w->far_tick = tick & ~FAR_MASK;
         list_push(&w->far, &e->link);
@@ -96,13 +94,13 @@ void wheel_disarm(struct wheel *w, struct wheel_entry *e)
     w->n--;
 }
 
-/* A slot with entries: where it is, and the tick at which it begins. */
+/* The position of an occupied slot, and the first tick that it covers. */
 struct slot_pos {
     size_t level, slot;
     uint64_t tick;
 };
 
-/* The first occupied slot after the current one on `level`. */
+/* Finds the first occupied slot after the current one on `level`. */
 static bool find_on_level(const struct wheel *w, size_t level, struct slot_pos *out)
 {
     size_t shift = level * LEVEL_BITS;
@@ -134,14 +132,14 @@ static bool find_next(const struct wheel *w, struct slot_pos *out)
     return true;
 }
 
-/* Forgets the bits of the slots that time passes on its way to `tick`, and of those it is in: they are empty, and would
- * be looked behind a turn later. */
+/* Clears the `used` bits of all slots up to and including those of `tick`. These slots are empty, and stale bits would
+ * cause needless checks in the next rotation. */
 static void clear_used(struct wheel *w, uint64_t tick)
 {
     uint64_t differs = tick ^ w->tick;
     for (size_t level = 0; level < WHEEL_LEVELS && differs >> (level * LEVEL_BITS) != 0; level++) {
         if (differs >> (level * LEVEL_BITS) >> LEVEL_BITS != 0) {
-            memset(w->used[level], 0, sizeof(w->used[level])); /* this level begins a new turn */
+            memset(w->used[level], 0, sizeof(w->used[level])); /* This level has wrapped around. */
             continue;
         }
         size_t upto = (tick >> (level * LEVEL_BITS)) & (WHEEL_SLOTS - 1);
@@ -151,7 +149,7 @@ static void clear_used(struct wheel *w, uint64_t tick)
     }
 }
 
-/* Moves time to the beginning of a slot. All of a slot of level 0 is due then; others are still to be spread. */
+/* Advances the wheel to the start of a slot. Its entries become due (level 0) or are queued for cascading. */
 static void enter_slot(struct wheel *w, const struct slot_pos *at)
 {
     struct list *from = at->level < WHEEL_LEVELS ? &w->slots[at->level][at->slot] : &w->far;
@@ -160,7 +158,7 @@ static void enter_slot(struct wheel *w, const struct slot_pos *at)
     w->tick = at->tick;
 }
 
-/* Moves a batch of entries to where they belong now. True if that was the last. */
+/* Moves one batch of cascading entries to their new slots. Returns true if none remain. */
 static bool spread(struct wheel *w)
 {
     for (int i = 0; i < BATCH && !list_is_empty(&w->spreading); i++) {

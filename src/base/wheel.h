@@ -1,22 +1,21 @@
-/* Hierarchical timing wheel: arm, move and disarm in O(1), for millions of deadlines.
+/* A hierarchical timing wheel for millions of deadlines. Arming, moving and disarming a timer are O(1).
  *
- * Deadlines are milliseconds of whatever clock the owner passes; the tick is WHEEL_TICK_MS, so an entry fires less than
- * one tick late, or one spreading (below), and never early. Time never goes back.
+ * Deadlines are in milliseconds on any monotonic clock. An entry never fires early. It fires less than WHEEL_TICK_MS
+ * late, unless a cascade (see below) is in progress.
  *
- * An entry sits at the level of the highest byte in which its tick differs from the current one:
+ * An entry's level is the position of the highest byte in which its tick differs from the current tick:
  *
  *     tick of the entry     00 00 01 2c        level 1, slot 0x01
  *     current tick          00 00 00 ff
  *
- *     level 0: 256 slots of one tick    level 1: 256 slots of 256 ticks    ... 4 levels, and `far` beyond 2^32 ticks
+ *     level 0: 256 slots of one tick    level 1: 256 slots of 256 ticks    ... 4 levels, then the `far` list
  *
- * When time reaches a slot of level 0 its entries are due; a slot of a higher level is spread over the levels below, a
- * bounded number of entries at a time: a pop that has moved as many as it may returns NULL, and wheel_next_ms is 0.
+ * When time reaches a slot of level 0, its entries are due. The entries of a higher slot cascade to the lower levels in
+ * bounded batches. Between batches, wheel_pop returns NULL and wheel_next_ms returns 0.
  *
- * Firing is a pull, so the caller can stop after a time or a count:
+ * The caller fetches due entries one at a time, so it can limit its work:
  *
- *     while ((e = wheel_pop(&w, now_ms)) != NULL) { ...; if (enough) break; }
- */
+ *     while ((e = wheel_pop(&w, now_ms)) != NULL) { ...; if (enough) break; } */
 #ifndef BASE_WHEEL_H
 #define BASE_WHEEL_H
 
@@ -35,31 +34,31 @@ struct wheel_entry {
 };
 
 struct wheel {
-    uint64_t now_ms;                               /* the latest time that pop was given */
-    uint64_t tick;                                 /* every slot up to this tick is empty */
-    uint64_t n;                                    /* armed entries */
-    uint64_t far_tick;                             /* no entry of `far` is before it */
-    struct list due;                               /* deadline_ms <= now_ms, not yet popped */
-    struct list far;                               /* 2^32 ticks ahead or more */
-    struct list spreading;                         /* of the slot that begins at `tick`, still to be placed */
-    uint64_t used[WHEEL_LEVELS][WHEEL_SLOTS / 64]; /* bit set: the slot may have entries; clear: it has none */
+    uint64_t now_ms;                               /* Latest time passed to wheel_pop. */
+    uint64_t tick;                                 /* Current tick; all slots up to it are empty. */
+    uint64_t n;                                    /* Number of armed entries. */
+    uint64_t far_tick;                             /* Lower bound for the ticks of the entries in `far`. */
+    struct list due;                               /* Expired entries that have not been popped yet. */
+    struct list far;                               /* Entries beyond the top level's range of 2^32 ticks. */
+    struct list spreading;                         /* Entries of the current slot still to move to lower levels. */
+    uint64_t used[WHEEL_LEVELS][WHEEL_SLOTS / 64]; /* One bit per slot, set if the slot may have entries. */
     struct list slots[WHEEL_LEVELS][WHEEL_SLOTS];
 };
 
-/* A wheel holds pointers into itself: it must not be moved. */
+/* Initializes an empty wheel. It contains pointers to itself and must not be moved afterwards. */
 void wheel_init(struct wheel *w, uint64_t now_ms);
+/* Initializes an entry as disarmed. */
 void wheel_entry_init(struct wheel_entry *e);
 bool wheel_is_armed(const struct wheel_entry *e);
-/* Arms, or moves an armed entry. A deadline at or before the latest pop's time fires at the next pop. */
+/* Arms or reschedules an entry. A deadline that had already passed at the last wheel_pop is due at the next one. */
 void wheel_arm(struct wheel *w, struct wheel_entry *e, uint64_t deadline_ms);
-void wheel_disarm(struct wheel *w, struct wheel_entry *e); /* harmless when not armed */
-/* An entry that is due at `now_ms`, disarmed; NULL when there is none or when it has moved so many that others should
- * have their turn: wheel_next_ms tells. Entries come in no promised order. */
+void wheel_disarm(struct wheel *w, struct wheel_entry *e); /* Does nothing if the entry is not armed. */
+/* Disarms and returns an entry that is due at `now_ms`, in unspecified order. Returns NULL if none is due, or to yield
+ * after cascading one batch; in that case wheel_next_ms returns 0. */
 struct wheel_entry *wheel_pop(struct wheel *w, uint64_t now_ms);
-/* When to pop again: 0 if an entry is due already or a slot is being spread, UINT64_MAX if nothing is armed; otherwise
- * not later than the moment at which the next entry fires, and after the time of the latest pop if that returned NULL.
- * It may be earlier than the
- * entry (a slot to be spread): pop, and ask again. */
+/* Returns when to call wheel_pop next: 0 if an entry is due or a cascade is in progress, and UINT64_MAX if the wheel is
+ * empty. Any other result is later than the last wheel_pop that returned NULL, and no later than the next expiry. It is
+ * earlier than that expiry if a slot must cascade first. */
 uint64_t wheel_next_ms(const struct wheel *w);
 
 #endif

@@ -1,11 +1,11 @@
-/* Command line words by table: each verb has rows of options, and what every verb takes is added to them.
+/* Table-driven command line parsing. Each command has an option table, to which the global options are added.
  *
- *     args_init(&a, argc, argv, own);
- *     while ((o = args_next(&a)) != NULL) ...   // o->key says which option, a.value is its value
- *     if (a.failed) return EXIT_USAGE;          // said on stderr
- *     a.words, a.n_words                        // what is not an option
+ *     args_init(&a, argc, argv, options);
+ *     while ((o = args_next(&a)) != NULL) ...   // o->key identifies the option, a.value is its value
+ *     if (a.failed) return EXIT_USAGE;          // the error has been printed to stderr
+ *     a.operands, a.n_operands                  // the non-option arguments
  *
- * `--name value`, `--name=value`, `-x value`; `--` ends the options. */
+ * Accepts `--name value`, `--name=value` and `-x value`. `--` ends the options. */
 #ifndef CLI_ARGS_H
 #define CLI_ARGS_H
 
@@ -13,32 +13,33 @@
 #include <stddef.h>
 
 struct arg_row {
-    int key;           /* told apart by this; > 0; 0 ends a table */
-    char letter;       /* 0: none */
-    const char *name;  /* without the dashes */
-    const char *value; /* what the manual calls its value; NULL: it takes none */
+    int key;           /* positive option identifier; 0 terminates the table */
+    char letter;       /* short option, or 0 */
+    const char *name;  /* long option, without the leading dashes */
+    const char *value; /* placeholder for the value in the help text, or NULL for a flag */
     const char *help;
 };
 
 struct args {
     int argc;
     char **argv;
-    const struct arg_row *own; /* of the verb; may be NULL */
+    const struct arg_row *own; /* the command's own options, or NULL */
     int at;
-    bool stops_at_word; /* the first word that is no option ends the options, too */
-    char *value;        /* of the option that args_next returned; part of argv */
-    char **words;       /* argv itself, words moved to the front */
+    bool stops_at_word; /* stop parsing at the first non-option argument */
+    char *value;        /* value of the option that args_next returned; points into argv */
+    char **words;       /* non-option arguments, moved to the front of argv */
     int n_words;
-    int dashes; /* n_words when `--` was met: what follows is no word of ours; -1: it was not there */
+    int dashes; /* number of operands before `--`, or -1 if there was no `--` */
     bool failed;
 };
 
-/* Options that every verb takes: the server, the form of the output, help. Keys are enum args_key. */
+/* Keys of the global options, which every command accepts. */
 enum args_key { ARGS_SERVER = 1000, ARGS_JSON, ARGS_PASSWORD_FILE, ARGS_TIMEOUT, ARGS_HELP, ARGS_VERSION };
 extern const struct arg_row args_everywhere[];
 
+/* Prepares to parse `argv`, which excludes the program name and is reordered in place. */
 void args_init(struct args *a, int argc, char **argv, const struct arg_row *own);
-/* The next option, NULL at the end or when `failed`. */
+/* Returns the next option, or NULL at the end. On error, prints a message, sets a->failed and returns NULL. */
 const struct arg_row *args_next(struct args *a);
 
 #endif

@@ -1,5 +1,5 @@
-/* How long to wait before a lost server is tried again: 100 ms, twice as long each time up to 5 s, and half of it by
- * lot, so that a thousand clients of a restarted server do not come at once. */
+/* Exponential backoff for reconnecting. The delay starts at 100 ms and doubles up to 5 s. A jitter of 50 % in either
+ * direction keeps the clients of a restarted server from reconnecting at the same time. */
 #ifndef CLI_BACKOFF_H
 #define CLI_BACKOFF_H
 
@@ -14,7 +14,7 @@
 
 struct backoff {
     struct rng rng;
-    uint32_t ms; /* 0: the server was there when it was last tried */
+    uint32_t ms; /* current delay before jitter; the caller resets it to 0 after a success */
 };
 
 static inline struct backoff backoff_new(void)
@@ -22,6 +22,7 @@ static inline struct backoff backoff_new(void)
     return (struct backoff){.rng.state = clock_wall_us() ^ ((uint64_t)getpid() << 40)};
 }
 
+/* Returns the delay before the next attempt. Call it once per failure. */
 static inline uint32_t backoff_next_ms(struct backoff *b)
 {
     b->ms = b->ms == 0 ? BACKOFF_MIN_MS : 2 * b->ms < BACKOFF_MAX_MS ? 2 * b->ms : BACKOFF_MAX_MS;

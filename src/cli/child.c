@@ -1,10 +1,9 @@
-/* Starts and watches the program of `rollcall run`.
+/* Starts and supervises a child process.
  *
- * It gets a process group of its own: Ctrl-C on the terminal goes to the whole foreground group, and the program would
- * be gone before it is drained. It is asked to end (SIGTERM) should we be killed, since nobody would renew its lease
- * then.
+ * The child gets its own process group. Otherwise Ctrl-C, which signals the whole foreground group, would stop it
+ * before it is drained. It receives SIGTERM if the parent dies, because its lease is then no longer renewed.
  *
- * A program that cannot be run is told from one that ends at once by a pipe that exec closes. */
+ * A close-on-exec pipe distinguishes a failed exec from a program that exits immediately. */
 #include "config.h" /* _GNU_SOURCE */
 
 #include "cli/child.h"
@@ -20,7 +19,7 @@
 #include "cli/cli.h"
 #include "cli/signals.h"
 
-#define STATUS_NOT_FOUND 127 /* as shells have it */
+#define STATUS_NOT_FOUND 127 /* these exit codes follow the shell's conventions */
 #define STATUS_NOT_RUN   126
 #define STATUS_SIGNALLED 128
 
@@ -29,7 +28,7 @@ static _Noreturn void become(char **argv, int report_fd, pid_t parent)
     setpgid(0, 0);
     prctl(PR_SET_PDEATHSIG, SIGTERM);
     if (getppid() != parent)
-        _exit(STATUS_NOT_RUN); /* the parent was gone before we asked */
+        _exit(STATUS_NOT_RUN); /* the parent died before PR_SET_PDEATHSIG took effect */
     sigprocmask(SIG_SETMASK, signals_before(), NULL);
     execvp(argv[0], argv);
     int failure = errno;

@@ -1,4 +1,4 @@
-/* The program that `rollcall run` runs. */
+/* A child process, such as the program that `rollcall run` supervises. */
 #ifndef CLI_CHILD_H
 #define CLI_CHILD_H
 
@@ -8,14 +8,14 @@
 struct child {
     pid_t pid;
     bool has_ended;
-    int status; /* for our own exit: what it exited with, or 128 + the signal that ended it */
+    int status; /* the child's exit code, or 128 + the number of the signal that terminated it */
 };
 
-/* Starts argv[0], found in PATH, in a process group of its own, with the signal mask from before signals_block. CLI_OK,
- * or 127 if there is no such program and 126 if it cannot be run, which is said. */
+/* Starts argv[0] from PATH in its own process group, with the signal mask saved by signals_block. Returns CLI_OK, or
+ * prints an error and returns 127 (not found) or 126 (cannot be executed). */
 int child_start(struct child *c, char **argv);
-void child_signal(const struct child *c, int number); /* harmless once it has ended */
-/* Looks, without waiting, whether it has ended. */
+void child_signal(const struct child *c, int number); /* sends a signal unless the child has exited */
+/* Reaps the child if it has exited, and sets has_exited and status. Does not block. */
 void child_look(struct child *c);
 
 #endif

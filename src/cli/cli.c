@@ -1,4 +1,4 @@
-/* What the verbs share; see cli.h. */
+/* Helpers shared by the CLI commands; see cli.h. */
 #include "config.h"
 
 #include "cli/cli.h"
@@ -14,7 +14,7 @@
 
 #define TIMEOUT_MAX_MS 3600000
 
-/* ── complaints ── */
+/* ── error messages ── */
 
 int cli_fail(int status, const char *fmt, ...)
 {
@@ -101,7 +101,7 @@ const struct verb *cli_find_verb(const char *name)
     return NULL;
 }
 
-/* ── options of every verb ── */
+/* ── global options ── */
 
 static bool timeout_set(struct cli *cli, const char *value)
 {
@@ -212,7 +212,7 @@ int cli_expect(struct reply *r, enum reply_type type, size_t n)
     return cli_fail(CLI_UNREACHABLE, "unexpected reply format; check that the client and server versions match");
 }
 
-/* A node of a cluster may be silent, or unable to promise anything, when another one is not. */
+/* Fails over to the next server after an I/O error or an UNAVAILABLE reply, since other cluster nodes may work. */
 int cli_ask(struct cli *cli, const char *const *words, size_t n, enum reply_type type, struct reply *out)
 {
     struct client c;

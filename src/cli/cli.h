@@ -1,4 +1,5 @@
-/* What the verbs share: the options of every verb, one request to the server, exit codes, and how to complain. */
+/* Helpers shared by the CLI commands: global options, server requests, exit codes and error messages. Functions that
+ * return int return an exit status and print any error to stderr. */
 #ifndef CLI_CLI_H
 #define CLI_CLI_H
 
@@ -10,14 +11,14 @@
 #include "cli/client.h"
 #include "cli/reply.h"
 
-#define CLI_TIMEOUT_MS 5000 /* unless --timeout says otherwise */
+#define CLI_TIMEOUT_MS 5000 /* default for --timeout */
 
 enum cli_status {
     CLI_OK = 0,
-    CLI_REFUSED = 1,     /* the server said no, or the command could not be run */
-    CLI_USAGE = 2,       /* the command line is wrong */
-    CLI_UNREACHABLE = 3, /* no server, or none that speaks our protocol */
-    CLI_TOO_FEW = 4,     /* export: fewer instances than --min-instances wants */
+    CLI_REFUSED = 1,     /* the server rejected the request, or the command failed locally */
+    CLI_USAGE = 2,       /* invalid command line */
+    CLI_UNREACHABLE = 3, /* the server is unreachable or does not speak the rollcall protocol */
+    CLI_TOO_FEW = 4,     /* export found fewer instances than --min-instances requires */
 };
 
 struct verb;
@@ -25,46 +26,47 @@ struct verb;
 struct cli {
     struct client_options client;
     bool is_json;
-    const struct verb *verb; /* NULL until it is known */
+    const struct verb *verb; /* the running command; NULL until its name has been parsed */
 };
 
-/* One verb of the command line. Its function gets the words behind its name, options not yet read. */
+/* A subcommand of `rollcall`. `run` receives the unparsed arguments that follow the command name. */
 struct verb {
     const char *name;
-    const char *usage;             /* what follows the name */
-    const char *summary;           /* one line, begins with a small letter, no full stop */
-    const char *details;           /* for `help VERB`: whole sentences, lines ended; NULL: none */
-    const struct arg_row *options; /* ends with a row of key 0; NULL: none */
+    const char *usage;             /* synopsis of the arguments */
+    const char *summary;           /* one line of help, starting in lower case, without a period */
+    const char *details;           /* newline-terminated text for `help COMMAND`, or NULL */
+    const struct arg_row *options; /* terminated by a row with key 0; may be NULL */
     int (*run)(struct cli *cli, struct args *a);
 };
 
-extern const struct verb verb_table[]; /* ends with a NULL name */
+extern const struct verb verb_table[]; /* terminated by an entry with a NULL name */
 
-/* As args_next, but the options of every verb are dealt with here. --help prints and ends the process. */
+/* Like args_next, but handles the global options itself. --help and --version print and exit. */
 const struct arg_row *cli_next(struct cli *cli, struct args *a);
-/* Reads the options of a verb that has none of its own, and checks how many words there are. CLI_OK or CLI_USAGE. */
+/* Parses any remaining global options and checks the number of operands. Returns CLI_OK or CLI_USAGE. */
 int cli_words(struct cli *cli, struct args *a, int min, int max);
-/* "rollcall VERB: ..." and the usage, on stderr. Returns CLI_USAGE. */
+/* Prints "rollcall COMMAND: message" and the command's usage to stderr. Returns CLI_USAGE. */
 int cli_usage(const struct cli *cli, const char *fmt, ...) PRINTF_LIKE(2, 3);
-/* "rollcall: ..." on stderr. Returns the status. */
+/* Prints "rollcall: message" to stderr and returns `status`. */
 int cli_fail(int status, const char *fmt, ...) PRINTF_LIKE(2, 3);
-/* The status that fits an error of client_open or client_call, which is said. */
+/* Prints an error from client_open or client_call and returns the corresponding exit status. */
 int cli_fail_err(const struct err *e);
 
-/* Connects, asks once and closes. CLI_OK: `out` is a reply of that type, the caller's to free. Otherwise it is said. */
+/* Connects, sends one request and disconnects. On CLI_OK, `out` has the given type, and the caller must free it. */
 int cli_ask(struct cli *cli, const char *const *words, size_t n, enum reply_type type, struct reply *out);
-/* Asks on an open connection. CLI_OK: any reply but an error. */
+/* Sends a request on an open connection. An error reply is printed and yields CLI_REFUSED; the caller frees others. */
 int cli_call(struct client *c, const char *const *words, size_t n, struct reply *out);
-/* CLI_OK unless the reply is of another shape than the verb's; then it is said and freed. `n`: items of a list at
- * least. */
+/* Returns CLI_OK if the reply has the given type and, for a list, at least `n` items. Otherwise frees the reply and
+ * reports a protocol error. */
 int cli_expect(struct reply *r, enum reply_type type, size_t n);
 
-/* Writes what a verb has to say to stdout, and frees it. CLI_OK, or it is said that it could not be written. */
+/* Writes the buffer to stdout and frees it. Returns CLI_OK, or CLI_REFUSED if the write fails. */
 int cli_print(struct buf *out);
 
-/* The verbs and their options as the manual has them. */
+/* These print the list of commands and the help for one command to stdout. */
 void cli_print_overview(void);
 void cli_print_verb(const struct verb *v);
-const struct verb *cli_find_verb(const char *name); /* complains with the nearest one and returns NULL */
+/* Looks up a command. For an unknown name, prints an error with the closest match and returns NULL. */
+const struct verb *cli_find_verb(const char *name);
 
 #endif

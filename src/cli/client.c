@@ -1,10 +1,8 @@
-/* The blocking connection of the command line client: sockets are non-blocking inside, and every wait is a poll with
- * the deadline of its request.
+/* The client's interface is blocking, but its sockets are not: every wait is a poll with the request's deadline.
  *
- * What can go wrong: nobody listens, a name does not resolve, the server is silent or speaks something else. Each is
- * said in words that name the address; after it the connection is closed, since a late reply would be taken for the
- * next one's. Somebody has better things to do (a signal has come, for `run`): the deadline is brought forward, by so
- * much that a server which lives still answers. */
+ * Connection, resolution, timeout and protocol errors name the server's address. They close the connection, because a
+ * late reply would be mistaken for the reply to the next request. An interrupt, such as a signal during `rollcall run`,
+ * shortens the deadline but leaves a healthy server enough time to reply. */
 #include "cli/client.h"
 
 #include <errno.h>
@@ -147,7 +145,7 @@ static int connect_unix(const char *path, struct client_wait *w, struct err *e)
     return connect_to((const struct sockaddr *)&address, sizeof(address), w, e);
 }
 
-/* How many there are in "a,b,c". */
+/* Counts the entries of a comma-separated list. */
 static size_t count_servers(const char *list)
 {
     size_t n = 1;
@@ -156,7 +154,7 @@ static size_t count_servers(const char *list)
     return n;
 }
 
-/* The one with that number, "" if it is too long. */
+/* Copies the list entry with the given zero-based index to `out`. An overlong entry yields "". */
 static void server_at(const char *list, size_t number, char out[SERVER_MAX])
 {
     for (; number > 0; number--)
@@ -167,7 +165,7 @@ static void server_at(const char *list, size_t number, char out[SERVER_MAX])
     out[len] = '\0';
 }
 
-/* "unix:/path", "/path", "host:port", "[v6]:port", "host", "v6" */
+/* Accepts "unix:/path", "/path", "host:port", "[v6]:port", or a host or IPv6 address without a port. */
 static int connect_server(const char *server, struct client_wait *w, struct err *e)
 {
     char host[NI_MAXHOST];
@@ -196,7 +194,7 @@ static int connect_server(const char *server, struct client_wait *w, struct err 
     return connect_host(host, port, w, e);
 }
 
-/* ── the life of a connection ── */
+/* ── connection lifecycle ── */
 
 void client_init(struct client *c, const struct client_options *options)
 {
@@ -254,7 +252,7 @@ static int authenticate(struct client *c, struct err *e)
     return rc;
 }
 
-/* Each server has its share of the time. */
+/* Tries the servers in order, dividing the timeout equally among them. */
 static int connect_any(struct client *c, struct err *e)
 {
     char server[SERVER_MAX];
@@ -288,7 +286,7 @@ int client_open(struct client *c, struct err *e)
     return rc;
 }
 
-/* The server has other ports, for DNS and HTTP, that take the connection and do not understand a word. */
+/* Returns a hint if the user may have given the server's DNS or HTTP port, which accept connections too. */
 static const char *hint_at_port(const struct client *c, const char *server)
 {
     const char *colon = strrchr(server, ':');

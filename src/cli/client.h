@@ -1,4 +1,4 @@
-/* A connection to the server: one request, one reply, in turn. Blocking, with a deadline for each. */
+/* A blocking client for the rollcall protocol, with a timeout for each request. */
 #ifndef CLI_CLIENT_H
 #define CLI_CLIENT_H
 
@@ -12,61 +12,61 @@
 #define CLIENT_DEFAULT_SERVER "127.0.0.1:5380"
 #define CLIENT_DEFAULT_PORT   "5380"
 #define CLIENT_WORDS_MAX      4096
-#define CLIENT_HURRY_MS       250 /* enough for a server that lives; one that does not keeps nobody */
+#define CLIENT_HURRY_MS       250 /* grace period after an interrupt; enough for a healthy server to reply */
 
 struct client_options {
-    /* host:port, [v6]:port, host, unix:/path or /path; or several of them, the nodes of a cluster, with commas;
-     * borrowed */
+    /* Comma-separated addresses of one or more cluster nodes: host:port, [v6]:port, host, unix:/path or /path.
+     * Borrowed. */
     const char *server;
-    const char *password_file; /* NULL: none; borrowed */
-    uint32_t timeout_ms;       /* for connecting, whatever the number of servers, and for each reply */
-    int hurry_fd;              /* once this is readable, waits end within CLIENT_HURRY_MS; -1: none */
+    const char *password_file; /* borrowed; NULL disables authentication */
+    uint32_t timeout_ms;       /* timeout for connecting (to all servers combined) and for each reply */
+    int hurry_fd;              /* once readable, limits waits to CLIENT_INTERRUPT_MS; -1 if unused */
 };
 
-/* How long a request may wait; both may change while it does. */
+/* The time limit of a request. An interrupt updates both fields during the wait. */
 struct client_wait {
-    uint64_t deadline_ms; /* UINT64_MAX: none */
-    int hurry_fd;         /* -1: none, or we hurry already */
+    uint64_t deadline_ms; /* on the monotonic clock, or UINT64_MAX for no timeout */
+    int hurry_fd;         /* -1 if unused or already triggered */
 };
 
 struct client {
-    int fd; /* -1: not connected */
+    int fd; /* -1 if not connected */
     const struct client_options *options;
-    size_t at;               /* of the servers: the one in use, or the first to be tried */
-    struct client_wait wait; /* of the request under way */
+    size_t at;               /* index of the server in use, or of the next one to try */
+    struct client_wait wait; /* time limit of the current request */
     struct reply_source source;
 };
 
+/* Initializes an unconnected client, which borrows `options`. */
 void client_init(struct client *c, const struct client_options *options);
-/* Connects to the first of the servers that answers, beginning with the one that was used last, or behind it if that
- * failed; and authenticates where there is a password. ERR_IO: not reached; ERR_BADARG: the options are wrong;
- * ERR_NOAUTH: the server refused the password. */
+/* Tries each server, starting with the current one, and authenticates if a password file is set. Returns 0, ERR_IO if
+ * no server is reachable, ERR_BADARG for invalid options, or ERR_NOAUTH if the password is rejected. */
 int client_open(struct client *c, struct err *e) MUST_CHECK;
-void client_close(struct client *c); /* may be opened again */
-/* Closes, and begins with the next server when it is opened again: this one is there and cannot help. */
+void client_close(struct client *c); /* the client can be reopened afterwards */
+/* Closes the connection and makes the next client_open start with the following server. */
 void client_leave(struct client *c);
-size_t client_servers(const struct client *c); /* how many there are */
-/* Sends the words and reads one reply. ERR_IO and the errors of reply_read: the connection is closed. The server's own
- * errors are replies. */
+size_t client_servers(const struct client *c);
+/* Sends one request and reads its reply, which may be an error reply; the caller frees it. On failure, closes the
+ * connection and returns ERR_IO or an error from reply_read. */
 int client_call(struct client *c, const char *const *words, size_t n, struct reply *out, struct err *e) MUST_CHECK;
-/* The same in steps, for many requests on their way at once: each is appended to `requests`, they are sent together,
- * and as many replies are taken, in order, each within the time of one. At most CLIENT_PIPELINE of them: so many the
- * server reads before it has answered the first. Errors as client_call's. */
+/* Pipelining: encode requests with client_encode, send them with client_send, then call client_receive once for each,
+ * with a fresh timeout per reply. Send at most CLIENT_PIPELINE at a time, which the server reads without having to
+ * reply first. Errors are those of client_call. */
 #define CLIENT_PIPELINE 512
 void client_put(struct buf *requests, const char *const *words, size_t n);
 int client_send(struct client *c, const struct buf *requests, struct err *e) MUST_CHECK;
 int client_take(struct client *c, struct reply *out, struct err *e) MUST_CHECK;
-/* The head of a list, see reply_read_head; its items are taken by client_take. */
+/* Reads only the header of a list reply (see reply_read_head). Read its items with client_receive. */
 int client_take_head(struct client *c, struct reply *out, size_t *n, struct err *e) MUST_CHECK;
-/* The next frame of a stream, for as long as it takes. */
+/* Reads the next frame of a WATCH stream, without a timeout. */
 int client_next(struct client *c, struct reply *out, struct err *e) MUST_CHECK;
-/* Our address on the way to the server, as text; "127.0.0.1" on a Unix socket or without a connection. */
+/* Formats the connection's local IP address. Yields "127.0.0.1" for a Unix socket or if not connected. */
 #define CLIENT_ADDRESS_MAX 64
 void client_own_address(const struct client *c, char out[CLIENT_ADDRESS_MAX]);
-/* The server's, likewise. */
+/* Formats the server's IP address, with the same fallback to "127.0.0.1". */
 void client_server_address(const struct client *c, char out[CLIENT_ADDRESS_MAX]);
 
-/* Connects to an address and port within `timeout_ms`; a descriptor or ERR_IO, ERR_BADARG. */
+/* Opens a TCP connection. Returns a non-blocking descriptor, which the caller closes, or ERR_IO or ERR_BADARG. */
 int client_connect(const char *host, const char *port, uint32_t timeout_ms, struct err *e) MUST_CHECK;
 
 #endif

@@ -1,5 +1,5 @@
-/* Tables of nodes and members, and what is wrong with them. etcd stops to take writes when its quota is used up, and it
- * is used up some day if nobody compacts: that is told long before. */
+/* Tables of cluster nodes and etcd members, with warnings. etcd rejects writes when it reaches its quota, which is
+ * inevitable without compaction, so the warnings start well before that. */
 #include "cli/cluster_status.h"
 
 #include <stdio.h>
@@ -41,12 +41,12 @@ static void items_push(struct cluster_figures *f, struct figure_items *list, con
     if (item == NULL)
         return;
     size_t at = list->n++;
-    for (; at > 0 && strcmp(list->items[at - 1], item) > 0; at--) /* by name, which is their first field */
+    for (; at > 0 && strcmp(list->items[at - 1], item) > 0; at--) /* sort by name, the first field */
         list->items[at] = list->items[at - 1];
     list->items[at] = item;
 }
 
-/* "node12" */
+/* Returns true if `name` is `kind` followed by a number, such as "node12". */
 static bool is_item(const char *name, const char *kind)
 {
     size_t len = strlen(kind);
@@ -67,7 +67,7 @@ bool cluster_figures_take(struct cluster_figures *f, const char *name, const cha
         f->quota = atoll(value);
     else if (strcmp(name, "compact_seconds") == 0)
         f->compact_s = atoll(value);
-    return strcmp(name, "nodes") == 0 || strcmp(name, "members") == 0; /* how many there are */
+    return strcmp(name, "nodes") == 0 || strcmp(name, "members") == 0; /* the lengths of the lists */
 }
 
 void cluster_figures_take_info(struct cluster_figures *f, char *text)
@@ -104,7 +104,7 @@ long long figure_number(const char *item, const char *key)
     return atoll(figure_text(item, key, text));
 }
 
-/* ── what somebody should see to ── */
+/* ── warnings ── */
 
 static void warn_member(const struct cluster_figures *f, const char *member, void (*tell)(void *arg, const char *text),
                         void *arg)
@@ -138,7 +138,7 @@ void cluster_figures_warn(const struct cluster_figures *f, void (*tell)(void *ar
         warn_member(f, f->members.items[i], tell, arg);
 }
 
-/* ── for people ── */
+/* ── text output ── */
 
 static void write_table(struct screen_table *t, struct buf *out)
 {
@@ -221,7 +221,7 @@ void cluster_figures_write(const struct cluster_figures *f, struct buf *out)
     out->failed |= f->failed;
 }
 
-/* ── for programs ── */
+/* ── JSON output ── */
 
 static bool is_number(const char *text)
 {

@@ -1,4 +1,4 @@
-/* The nodes of the cluster and the members of its etcd, as INFO cluster lists them:
+/* Parses and displays the cluster nodes and etcd members that INFO cluster lists, in lines such as
  * "node0:name=a,address=10.0.0.5:5380,live=1,...". */
 #ifndef CLI_CLUSTER_STATUS_H
 #define CLI_CLUSTER_STATUS_H
@@ -11,32 +11,32 @@
 #define FIGURE_TEXT_MAX 256
 
 struct figure_items {
-    char **items; /* owned: "name=a,address=...,instances=12" */
+    char **items; /* owned strings such as "name=a,address=...,instances=12" */
     size_t n;
 };
 
 struct cluster_figures {
     struct figure_items nodes, members;
-    long long quota, compact_s; /* of etcd; -1: not told */
-    bool failed;                /* no memory: something is missing */
+    long long quota, compact_s; /* etcd's quota in bytes and compaction interval; -1 if not reported */
+    bool failed;                /* out of memory, so the lists are incomplete */
 };
 
 void cluster_figures_init(struct cluster_figures *f);
 void cluster_figures_fini(struct cluster_figures *f);
-/* A line of INFO cluster. True if it belongs to one of the lists, and so into the tables below. */
+/* Parses one field of INFO cluster. Returns true if it belongs to the node list or the member list. */
 bool cluster_figures_take(struct cluster_figures *f, const char *name, const char *value);
-/* One line after the other of all that INFO says. */
+/* Parses a complete INFO reply. Modifies `text`. */
 void cluster_figures_take_info(struct cluster_figures *f, char *text);
 
-/* The value of a key of an item, "" if it lacks it. Returns out. `failing` is the last one, and may hold commas. */
+/* These return the value of `key` in an item, or "" and 0 if absent. The last key, `failing`, may contain commas. */
 char *figure_text(const char *item, const char *key, char out[FIGURE_TEXT_MAX]);
 long long figure_number(const char *item, const char *key);
 
-/* What somebody should see to, one after the other. */
+/* Calls `callback` for each etcd condition that needs an operator's attention. */
 void cluster_figures_warn(const struct cluster_figures *f, void (*tell)(void *arg, const char *text), void *arg);
-/* Tables, and a line for each thing that somebody should see to. */
+/* Appends the node and member tables, followed by any warnings. */
 void cluster_figures_write(const struct cluster_figures *f, struct buf *out);
-/* "nodes":[{...}],"members":[{...}],"warnings":["..."] */
+/* Writes the JSON arrays "nodes", "members" and "warnings" into an open object. */
 void cluster_figures_json(const struct cluster_figures *f, struct json *j);
 
 #endif

@@ -1,4 +1,4 @@
-/* Replies as JSON; see json.h. */
+/* Converts protocol replies to JSON; see json.h. */
 #include "cli/json.h"
 
 #include <string.h>

@@ -1,20 +1,20 @@
-/* Replies as JSON, and lines of it. */
+/* JSON output for the CLI, including the conversion of protocol replies. */
 #ifndef CLI_JSON_H
 #define CLI_JSON_H
 
 #include "base/json.h"
 #include "cli/reply.h"
 
-/* An object on a line of its own: its members come between. */
+/* These start and end a JSON object on its own line. Write the members between the two calls. */
 struct json json_line(struct buf *out);
 void json_line_end(struct json *j);
 
-/* Texts, numbers, null; lists as arrays. */
+/* Writes a reply as a JSON string, number, null or array. */
 void json_value(struct json *j, const struct reply *r);
-/* A flat map as an object, with the values of the fields that are maps themselves as objects: `meta`, each of `checks`,
- * and each of `ports` with its name, number and protocol. Fields that are not known go as json_value has them. */
+/* Writes a flat key-value list as a JSON object. `meta`, `region_addresses` and the elements of `checks` and `ports`
+ * become nested objects. Other fields are written by json_value. */
 void json_fields(struct buf *out, const struct reply *map);
-/* A list of such maps, with a newline. */
+/* Writes a list of flat maps as a JSON array of objects, followed by a newline. */
 void json_list(struct buf *out, const struct reply *list);
 
 #endif

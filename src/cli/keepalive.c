@@ -1,11 +1,8 @@
-/* Keeps one instance registered for as long as it is asked to.
+/* Sends REGISTER once, then RENEW every third of the lease, so that two renewals may be lost.
  *
- * The happy path: one connection; REGISTER once, RENEW at a third of the lease, so that two may be lost. What can go
- * wrong: the lease is gone (-NOLEASE: the server was restarted, or somebody deregistered us), then we register again;
- * the server cannot be reached, then we try again after a pause that grows; it has no room for us now (-UNAVAILABLE,
- * -LIMIT), likewise. Of several servers, the nodes of a cluster, each such failure is followed by an attempt at the
- * next one, and none has more than a third of the lease to answer. Every other refusal will not change by itself, and
- * is the caller's to report. */
+ * After NOLEASE (a server restart or a deregistration), the client registers again. Connection failures, UNAVAILABLE
+ * and LIMIT are retried with backoff. With several cluster nodes, the first two also cause a failover to the next node,
+ * and the timeout is at most a third of the lease. Any other error is permanent and is returned to the caller. */
 #include "cli/keepalive.h"
 
 #include <string.h>
@@ -15,8 +12,8 @@
 #include "cli/json.h"
 #include "cli/screen.h"
 
-#define FAREWELL_MS        1000  /* for a last word: who has no answer by then leaves it to the lease */
-#define PERMANENT_RENEW_MS 10000 /* a permanent instance is registered again, in case the server has forgotten it */
+#define FAREWELL_MS        1000  /* if deregistration times out, the lease is left to expire */
+#define PERMANENT_RENEW_MS 10000 /* interval for re-registering a permanent instance, in case the server lost it */
 
 void keeper_init(struct keeper *k, struct cli *cli, const struct registration *r, FILE *tell)
 {
@@ -31,7 +28,7 @@ void keeper_init(struct keeper *k, struct cli *cli, const struct registration *r
     client_init(&k->client, &k->options);
 }
 
-/* Says the first failure of a row; the attempts that follow it are silent. */
+/* Schedules a retry with backoff. Only the first of consecutive failures is printed. */
 static int lost(struct keeper *k, const char *why)
 {
     if (k->backoff.ms == 0)
@@ -113,7 +110,7 @@ static int call_renew(struct keeper *k)
     struct err e = {.code = 0};
     const char *const words[] = {"RENEW", k->registration->service, k->id};
     if (client_call(&k->client, words, 3, &r, &e) != 0) {
-        k->is_registered = false; /* over a new connection, at once: the server may just have been restarted */
+        k->is_registered = false; /* reconnect immediately, because the server may just have restarted */
         return call_register(k);
     }
     bool is_renewed = r.type == REPLY_NUMBER;

@@ -1,12 +1,11 @@
-/* Keeps one instance registered: connects, registers, renews, and does so again when anything of it fails.
+/* Keeps one instance registered: connects, registers, renews the lease, and retries after transient failures.
  *
- *     keeper_init(&k, cli, &registration, stdout);
+ *     keepalive_init(&k, cli, &registration, stdout);
  *     for (;;) {
- *         status = keeper_step(&k);           // what is due now; CLI_OK, or a refusal that will not mend by itself
- *         number = signals_wait(k.next_ms);   // the caller's events
+ *         status = keepalive_step(&k);       // registers or renews if due; only permanent errors are returned
+ *         signo = signals_wait(k.next_ms);   // the caller handles signals here
  *     }
- *     keeper_end(&k);
- */
+ *     keepalive_end(&k); */
 #ifndef CLI_KEEPALIVE_H
 #define CLI_KEEPALIVE_H
 
@@ -23,23 +22,23 @@
 struct keeper {
     struct cli *cli;
     const struct registration *registration;
-    FILE *tell;                    /* where "registered ..." goes */
-    struct client_options options; /* the caller's; hurried at the end */
+    FILE *tell;                    /* stream for the "registered ..." messages */
+    struct client_options options; /* a copy of cli->client, so that the timeout can be shortened */
     struct client client;
     struct backoff backoff;
-    uint64_t next_ms;    /* clock_mono_ms: when keeper_step has work */
-    uint64_t renew_ms;   /* between renewals; 0: not registered yet */
-    bool is_registered;  /* as far as we know */
-    bool was_registered; /* at least once: it is worth a line when it comes back */
+    uint64_t next_ms;    /* clock_mono_ms at which keepalive_step is next due */
+    uint64_t renew_ms;   /* renewal interval, or 0 before the first registration */
+    bool is_registered;  /* the last REGISTER or RENEW succeeded */
+    bool was_registered; /* a registration has succeeded at least once */
     char id[KEEPER_ID_MAX];
 };
 
 void keeper_init(struct keeper *k, struct cli *cli, const struct registration *r, FILE *tell);
 int keeper_step(struct keeper *k);
-/* Takes the instance out of the answers; *safe_ms is when nobody can still have it in an answer, 0 if there is nothing
- * to wait for. Failures are said and are no reason to stay. */
+/* Drains the instance. *safe_ms receives the clock_mono_ms at which cached DNS responses have expired, or 0 if no wait
+ * is needed. Errors are printed and otherwise ignored. */
 void keeper_drain(struct keeper *k, uint64_t *safe_ms);
-/* Deregisters if the server answers within a second, and closes. CLI_OK, or a status that is said. */
+/* Deregisters with a timeout of one second and disconnects. Prints any error and returns the exit status. */
 int keeper_end(struct keeper *k);
 
 #endif

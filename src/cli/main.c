@@ -1,4 +1,4 @@
-/* rollcall, the command line client: finds the verb in the table and hands it the rest of the line. */
+/* rollcall, the command line client. Looks up the command and passes it the remaining arguments. */
 #include "config.h"
 
 #include <stdio.h>

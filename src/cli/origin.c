@@ -1,4 +1,4 @@
-/* Reads two lines of INFO. */
+/* Extracts fields from the server's INFO reply. */
 #include "cli/origin.h"
 
 #include <stdio.h>

@@ -1,4 +1,4 @@
-/* Which registry a server has: it tells a backup of this one from a backup of one that was lost. */
+/* Reads fields of the server's INFO reply. The registry ID shows whether a backup was made of the current registry. */
 #ifndef CLI_ORIGIN_H
 #define CLI_ORIGIN_H
 
@@ -11,13 +11,13 @@
 #define ORIGIN_ID_MAX 40
 
 struct origin {
-    char id[ORIGIN_ID_MAX]; /* another one after the registry began anew; "": the server does not say */
-    uint64_t instances;     /* that it has */
+    char id[ORIGIN_ID_MAX]; /* changes when the registry is recreated; "" if the server does not report it */
+    uint64_t instances;     /* number of registered instances */
 };
 
-/* The value of a line of INFO; "": there is none. */
+/* Copies the value of an INFO field to `out`, or "" if the field is missing. */
 void origin_find_line(const char *info, const char *name, char *out, size_t cap);
-/* Asks INFO. ERR_IO and ERR_FORMAT as client_call; ERR_NOAUTH, ERR_UNAVAILABLE: the server refused, with its words. */
+/* Sends INFO. Returns 0, an error from client_call, or ERR_NOAUTH or ERR_UNAVAILABLE with the server's message. */
 int origin_read(struct client *c, struct origin *out, struct err *e) MUST_CHECK;
 
 #endif

@@ -1,8 +1,7 @@
-/* Asks every node that owns one of the instances for the same list, and takes from its answer those that it owns.
+/* Sends the same LIST to every node that owns one of the instances, and merges the entries that the node owns.
  *
- * What can go wrong: a node cannot be reached from here, wants another password, or stands still. Then its instances
- * stay as they are, without the end of their lease: what matters is in the list already, and nobody waits long for the
- * rest. */
+ * If a node is unreachable, is stalled or rejects the password, its instances are shown without a remaining lease time.
+ * The essential data is already in the list, so the timeout is short. */
 #include "cli/owners.h"
 
 #include <stdlib.h>
@@ -10,7 +9,7 @@
 
 #include "cli/cluster_status.h"
 
-#define LIVE_MS 500 /* for a node to show that it lives; its list may take longer */
+#define LIVE_MS 500 /* timeout for connecting and PING; the LIST that follows may take longer */
 
 /* ── fields ── */
 
@@ -20,7 +19,7 @@ static int copy_text(const char *text, struct reply *out)
     return out->text != NULL ? 0 : ERR_NOMEM;
 }
 
-/* Without memory it stays without the field. */
+/* Adds an "owner" field unless the map has one. The field is omitted if out of memory. */
 static void set_owner(struct reply *map, const char *owner)
 {
     struct reply name, value, *items;
@@ -43,7 +42,7 @@ static const char *owner_of(const struct reply *instance)
     return reply_field_text(instance, "owner", "");
 }
 
-/* ── one node ── */
+/* ── querying one node ── */
 
 static int compare_ids(const void *a, const void *b)
 {
@@ -51,13 +50,13 @@ static int compare_ids(const void *a, const void *b)
     return strcmp(reply_field_text(*x, "id", ""), reply_field_text(*y, "id", ""));
 }
 
-/* `ours`: the instances by id. */
+/* Swaps the entries that `node` owns from its reply `remote` into `sorted`, which is ordered by instance ID. */
 static void take_answers(struct reply **ours, size_t n, struct reply *theirs, const char *node)
 {
     for (size_t i = 0; i < theirs->n; i++) {
         struct reply *said = &theirs->items[i], swap;
         if (reply_field(said, "remaining") == NULL)
-            continue; /* it is not the owner */
+            continue; /* only the owner reports the remaining lease time */
         struct reply **found = bsearch(&said, ours, n, sizeof(*ours), compare_ids);
         if (found == NULL || strcmp(owner_of(*found), node) != 0)
             continue;
@@ -76,7 +75,7 @@ static bool owns_some(struct reply *const *ours, size_t n, const char *node)
     return false;
 }
 
-/* The kernel of a process that stands still takes connections and requests all the same. */
+/* Sends PING, because the kernel accepts connections and data even for a stalled process. */
 static bool is_live(struct client *c)
 {
     static const char *const ping[] = {"PING"};
@@ -109,7 +108,7 @@ static void ask_node(const struct cli *cli, const char *service, const char *add
     client_close(&c);
 }
 
-/* ── all of them ── */
+/* ── querying all nodes ── */
 
 static void ask_nodes(const struct cli *cli, const char *service, const struct cluster_figures *f, struct reply *list)
 {
@@ -126,7 +125,7 @@ static void ask_nodes(const struct cli *cli, const char *service, const struct c
         figure_text(node, "address", address);
         if (figure_number(node, "self") != 0)
             for (size_t k = 0; k < list->n; k++)
-                set_owner(ours[k], name); /* which the others have already */
+                set_owner(ours[k], name); /* remote instances already have an owner and keep it */
         else if (figure_number(node, "live") != 0 && owns_some(ours, list->n, name))
             ask_node(cli, service, address, name, ours, list->n);
     }

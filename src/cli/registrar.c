@@ -1,10 +1,8 @@
-/* From a file of services to registrations.
+/* Converts a service file to pipelined REGISTER requests.
  *
- * The happy path: the whole file is read and checked, then its instances are registered, many on their way at once.
- *
- * What can go wrong: the file is wrong; then nothing is registered. The server refuses an instance, for a limit of its
- * configuration, say; that is said with the line of the file, and the others are registered. The server goes away half
- * way; all may be repeated, since registering the same again is a renewal. */
+ * The whole file is validated first, so an invalid file registers nothing. If the server rejects an instance, for
+ * example because of a configured limit, the others are still registered. An interrupted run can safely be repeated,
+ * because an identical registration only renews the lease. */
 #include "cli/registrar.h"
 
 #include <errno.h>
@@ -16,11 +14,11 @@
 #include "cli/screen.h"
 
 #define FILE_MAX   (UINT64_C(256) << 20)
-#define WORDS_MAX  1024 /* of one REGISTER: the server takes no more */
-#define HEAD_WORDS 8    /* REGISTER service address port ID id TTL duration */
-#define SAID_MAX   20   /* refusals that are said one by one */
+#define WORDS_MAX  1024 /* the server's limit on arguments per request */
+#define HEAD_WORDS 8    /* fixed arguments: REGISTER service address port ID id TTL duration */
+#define SAID_MAX   20   /* rejected instances that are reported individually */
 
-/* ── the file ── */
+/* ── reading the file ── */
 
 static int read_all(const char *path, struct buf *out)
 {
@@ -74,7 +72,7 @@ static int parse(struct registrar *r, const char *path, const char *address)
     return status;
 }
 
-/* What the server would refuse as malformed, with the connection behind it. */
+/* Rejects instances that need too many arguments, because the server would close the connection. */
 static int check_words(const struct registrar *r)
 {
     for (size_t i = 0; i < r->file.n; i++) {
@@ -104,7 +102,7 @@ void registrar_fini(struct registrar *r)
     service_file_fini(&r->file);
 }
 
-/* ── a registration ── */
+/* ── building a REGISTER request ── */
 
 struct words {
     const char *items[WORDS_MAX];
@@ -146,7 +144,7 @@ static void put_item(struct words *w, const struct registrar *r, const struct se
     put_attributes(w, d);
 }
 
-/* ── all of them ── */
+/* ── sending the requests ── */
 
 static void say_refusal(struct registrar *r, const struct service_file_item *item, const char *why)
 {
@@ -169,7 +167,7 @@ static int take_registration(struct registrar *r, const struct service_file_item
     return CLI_OK;
 }
 
-/* One reply, and for who drains a second one, which says nothing that matters: if it is refused, so was the first. */
+/* Reads the REGISTER reply and any DRAIN reply. The latter is ignored, because DRAIN fails only if REGISTER did. */
 static int take_replies(struct registrar *r, struct client *c, const struct service_file_item *item)
 {
     struct reply reply;
@@ -192,7 +190,7 @@ int registrar_run(struct registrar *r, struct client *c)
     struct buf requests;
     struct err e = {.code = 0};
     int status = CLI_OK;
-    const size_t at_once = CLIENT_PIPELINE / 2; /* an instance is two requests at most */
+    const size_t at_once = CLIENT_PIPELINE / 2; /* each instance needs up to two requests: REGISTER and DRAIN */
     buf_init(&requests, 0);
     for (size_t at = 0; at < r->file.n && status == CLI_OK;) {
         size_t end = r->file.n - at > at_once ? at + at_once : r->file.n;

@@ -1,4 +1,4 @@
-/* Registers what a file of services has: what `import` and `restore` share. */
+/* Registers the instances of a service file, for `import` and `restore`. */
 #ifndef CLI_REGISTRAR_H
 #define CLI_REGISTRAR_H
 
@@ -10,22 +10,22 @@
 
 struct registrar {
     struct cli *cli;
-    const char *label; /* the file in messages */
-    const char *ttl;   /* the lease of all; NULL: as the file has it */
+    const char *label; /* the file's name in messages */
+    const char *ttl;   /* lease duration for all instances, or NULL to use those in the file */
     struct service_file file;
     size_t n_registered, n_refused, n_leased;
 };
 
-/* Reads the whole file and checks it; `path` "-": standard input. `address`: of instances for which it has none, or
- * NULL. CLI_OK, or a status that is said. registrar_fini in any case. */
+/* Reads and validates a file; "-" is standard input. `address` is the default instance address, or NULL. Prints any
+ * error and returns an exit status. Call registrar_fini even after a failure. */
 int registrar_read(struct registrar *r, const char *path, const char *address);
 void registrar_fini(struct registrar *r);
 
-/* Registers all of the file over an open connection, many on their way at once; who was draining drains again. What the
- * server refuses is said, with its line, and does not stop the others. Not CLI_OK: the connection failed, which is
- * said. */
+/* Registers all instances over an open connection, with pipelining, and drains those marked as draining. A rejected
+ * instance is reported with its line number and does not stop the others. A connection, protocol or authentication
+ * error is printed and returned as an exit status. */
 int registrar_run(struct registrar *r, struct client *c);
-/* Says how many more were refused than were said. CLI_REFUSED if any was. */
+/* Prints how many rejections were not listed individually. Returns CLI_REFUSED if any instance was rejected. */
 int registrar_end(const struct registrar *r);
 
 #endif

@@ -1,4 +1,4 @@
-/* From options to the words of a REGISTER; the server checks what they say. */
+/* Converts command line options to REGISTER arguments. The server validates their values. */
 #include "cli/registration.h"
 
 #include <string.h>

@@ -1,4 +1,4 @@
-/* The words of a REGISTER, from the options that register and run share. */
+/* Builds a REGISTER request from the options that `register` and `run` share. */
 #ifndef CLI_REGISTRATION_H
 #define CLI_REGISTRATION_H
 
@@ -8,7 +8,7 @@
 #include "cli/cli.h"
 #include "registry/attribute.h"
 
-#define REGISTRATION_KEY(id) ((id) + 1)                           /* key 0 ends a table */
+#define REGISTRATION_KEY(id) ((id) + 1) /* offset by 1, because key 0 terminates an option table */
 #define REGISTRATION_KEYS    REGISTRATION_KEY(N_REGISTER_OPTIONS) /* the first key for a command's own options */
 
 #define REGISTRATION_ROW(keyword, name, usage, option, placeholder, help, ...)                                         \
@@ -23,12 +23,13 @@
 struct registration {
     const char *service, *address, *port;
     size_t n_options;
-    const char *options[CLIENT_WORDS_MAX]; /* from ID on; pointers into argv */
+    const char *options[CLIENT_WORDS_MAX]; /* REGISTER arguments after the port; values point into argv */
 };
 
-/* Takes an option of the rows above; splits NAME=VALUE in place. CLI_OK or CLI_USAGE, which is said. */
+/* Adds an option from REGISTRATION_ROWS, splitting NAME=VALUE in place. Prints an error and returns CLI_USAGE if it is
+ * invalid. */
 int registration_option(const struct cli *cli, struct registration *r, const struct arg_row *row, char *value);
-/* REGISTER service address port options; returns how many. `words` has room for CLIENT_WORDS_MAX + 4. */
+/* Fills `argv`, which needs CLIENT_ARGS_MAX + 4 slots, with the REGISTER request. Returns the argument count. */
 size_t registration_words(const struct registration *r, const char **words);
 
 #endif

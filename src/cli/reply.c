@@ -1,7 +1,7 @@
-/* Reads RESP into a tree by recursive descent, one line or one block of bytes at a time.
+/* A recursive descent parser for RESP.
  *
- * The peer may be anything that listens on the port, so every length is checked against a bound before it is believed,
- * and a list grows with what has arrived, not with what was announced. */
+ * The peer is untrusted, so every length is checked against a limit. A list grows as its elements arrive instead of
+ * being allocated at the announced size. */
 #include "cli/reply.h"
 
 #include <stdlib.h>
@@ -9,7 +9,7 @@
 
 #include "base/array.h"
 
-#define LINE_MAX_BYTES 65536 /* of a simple text or an error */
+#define LINE_MAX_BYTES 65536 /* length limit for a simple string or an error */
 
 void reply_source_init(struct reply_source *s, int (*read)(void *arg, void *to, size_t cap, struct err *e), void *arg)
 {
@@ -18,7 +18,7 @@ void reply_source_init(struct reply_source *s, int (*read)(void *arg, void *to, 
     s->at = s->end = 0;
 }
 
-/* At least one unread byte. */
+/* Ensures that the buffer holds at least one unread byte. */
 static int fill(struct reply_source *s, struct err *e)
 {
     if (s->at < s->end)
@@ -38,7 +38,7 @@ static int bad(struct err *e)
     return err_set(e, ERR_FORMAT, "invalid protocol reply; check that the server is rollcalld");
 }
 
-/* A line without its CR LF; NUL-terminated, owned by the caller. */
+/* Reads a line without its CRLF into a NUL-terminated string, which the caller frees. */
 static int read_line(struct reply_source *s, char **out, size_t *len, struct err *e)
 {
     char *line = NULL;
@@ -207,7 +207,7 @@ void reply_fini(struct reply *r)
     *r = (struct reply){.type = REPLY_NULL};
 }
 
-/* ── reading a tree ── */
+/* ── accessors ── */
 
 bool reply_is_unavailable(const struct reply *r)
 {

@@ -1,6 +1,6 @@
-/* Replies of the server as a tree of values: RESP2 and what RESP3 adds, pushed frames included.
+/* Parses RESP2 and RESP3 replies, including push frames, into a tree of values.
  *
- * Pure: bytes come from a function of the caller's. Bounded: depth, elements and bytes. */
+ * The parser performs no I/O itself but reads through a callback. Depth, element count and size are limited. */
 #ifndef CLI_REPLY_H
 #define CLI_REPLY_H
 
@@ -11,22 +11,22 @@
 #include "base/err.h"
 
 #define REPLY_DEPTH_MAX 8
-#define REPLY_ITEMS_MAX 4000000                /* of one list */
-#define REPLY_BYTES_MAX (UINT64_C(1024) << 20) /* of one reply, all texts together */
+#define REPLY_ITEMS_MAX 4000000                /* elements per list */
+#define REPLY_BYTES_MAX (UINT64_C(1024) << 20) /* total size of the bulk strings in one reply */
 
 enum reply_type { REPLY_NULL, REPLY_TEXT, REPLY_ERROR, REPLY_NUMBER, REPLY_LIST };
 
 struct reply {
     enum reply_type type;
-    char *text; /* TEXT, ERROR: NUL-terminated; owned */
-    size_t len; /* of text */
+    char *text; /* for REPLY_TEXT and REPLY_ERROR; NUL-terminated and owned */
+    size_t len; /* length of `text` in bytes */
     int64_t number;
-    struct reply *items; /* LIST: maps are flat, key and value in turn; owned */
+    struct reply *items; /* for REPLY_LIST; owned; a map is flattened to alternating keys and values */
     size_t n;
 };
 
-/* Where bytes come from. `read` blocks until there are some; it returns how many (at least 1), 0 at the end of the
- * stream, or an error, with a text in `e`. */
+/* A buffered input stream. `read` blocks until data is available. It returns the number of bytes, 0 at the end of the
+ * stream, or a negative error code with a message in `e`. */
 struct reply_source {
     int (*read)(void *arg, void *to, size_t cap, struct err *e);
     void *arg;
@@ -35,19 +35,19 @@ struct reply_source {
 };
 
 void reply_source_init(struct reply_source *s, int (*read)(void *arg, void *to, size_t cap, struct err *e), void *arg);
-/* One reply. An error of the server's is a reply, too. ERR_IO (the stream ended or failed), ERR_FORMAT (not RESP),
- * ERR_LIMIT, ERR_NOMEM; `out` then holds nothing. */
+/* Reads one reply, which may be a REPLY_ERROR; free it with reply_fini. Returns 0, ERR_IO on EOF or a read error,
+ * ERR_FORMAT for invalid RESP, ERR_LIMIT or ERR_NOMEM. After an error, `out` is empty. */
 int reply_read(struct reply_source *s, struct reply *out, struct err *e) MUST_CHECK;
-/* For lists too long to be held whole: if the reply is a list, `out` is an empty one, and its *n items follow, each to
- * be read by reply_read. Any other reply is read as reply_read does, and *n is 0. */
+/* Starts reading a long list incrementally: `out` becomes an empty list, and the caller reads its *n items with
+ * reply_read. Any other reply is read completely, and *n is 0. */
 int reply_read_head(struct reply_source *s, struct reply *out, size_t *n, struct err *e) MUST_CHECK;
 void reply_fini(struct reply *r);
-/* -UNAVAILABLE: the server cannot promise anything now; another node of its cluster may. */
+/* Returns true for an UNAVAILABLE error. It is temporary, and another cluster node may be able to serve the request. */
 bool reply_is_unavailable(const struct reply *r);
 
-/* The value of a field of a flat map; NULL if `map` is no list or lacks it. */
+/* Returns the value of a field in a flat map, or NULL if `map` is not a list or lacks the field. */
 const struct reply *reply_field(const struct reply *map, const char *name);
-/* Its text, or number; the fallback if it is of another type or missing. */
+/* These return a string or an integer field, or `fallback` if the field is missing or has another type. */
 const char *reply_field_text(const struct reply *map, const char *name, const char *otherwise);
 int64_t reply_field_number(const struct reply *map, const char *name, int64_t otherwise);
 

@@ -1,4 +1,4 @@
-/* Aligned columns and colours; see screen.h. */
+/* Aligned columns and terminal colors; see screen.h. */
 #include "cli/screen.h"
 
 #include <inttypes.h>
@@ -46,7 +46,7 @@ void screen_text(struct buf *out, const char *text)
     for (const char *at = text, *end = text + strlen(text); at < end;) {
         size_t len = utf8_char_len((const uint8_t *)at, (size_t)(end - at));
         bool is_control = (unsigned char)*at < ' ' || *at == 0x7f ||
-                          (len == 2 && (unsigned char)at[0] == 0xc2 && (unsigned char)at[1] < 0xa0); /* C1 */
+                          (len == 2 && (unsigned char)at[0] == 0xc2 && (unsigned char)at[1] < 0xa0); /* C1 controls */
         if (len == 0 || is_control)
             buf_putc(out, '?');
         else
@@ -81,7 +81,7 @@ void screen_time(struct buf *out, int64_t wall_us, bool has_date)
     buf_puts(out, text);
 }
 
-/* Characters it takes on the screen, one for each of UTF-8. */
+/* Approximates the display width as the number of UTF-8 code points. */
 static size_t width_of(const char *text)
 {
     size_t width = 0;
@@ -144,7 +144,7 @@ void screen_table_write(const struct screen_table *t, struct buf *out)
         *column = width > *column ? width : *column;
     }
     for (size_t i = 0; i < t->n_cells; i++) {
-        size_t last = i - i % t->n_columns + t->n_columns - 1; /* of the row; empty cells at its end take no place */
+        size_t last = i - i % t->n_columns + t->n_columns - 1; /* find the row's last nonempty cell */
         while (last > i && (last >= t->n_cells || t->cells[last][0] == '\0'))
             last--;
         bool is_last = last == i;

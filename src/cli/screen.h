@@ -1,5 +1,4 @@
-/* Text for people: aligned columns, colours where the output is a terminal, and nothing from the network that could
- * steer one. */
+/* Human-readable output: aligned columns, terminal colors, and removal of control characters from untrusted strings. */
 #ifndef CLI_SCREEN_H
 #define CLI_SCREEN_H
 
@@ -14,38 +13,38 @@
 
 /* True if stdout is a terminal and NO_COLOR is not set (https://no-color.org). */
 bool screen_has_color(void);
-/* The escape that begins the colour of an instance's state, a check's status or a change's kind, which may be followed
- * by a blank and more; "" if it has none. */
+/* Returns the ANSI color sequence for a state or status name, or "" if it has no color. Text after a space or comma is
+ * ignored. */
 const char *screen_color(const char *word);
 #define SCREEN_PLAIN "\x1b[0m"
 
-/* Appends `text` with control bytes as '?'; text that is not UTF-8 likewise. */
+/* Appends `text`, replacing control characters and invalid UTF-8 with '?'. */
 void screen_text(struct buf *out, const char *text);
-/* "10.0.0.5:80", "[2001:db8::1]:80", of an address with both, as the protocol has it,
- * "10.0.0.5:80,[2001:db8::1]:80". */
+/* Appends "10.0.0.5:80" or "[2001:db8::1]:80". For a "v4,v6" address, appends both, separated by a comma. */
 void screen_endpoint(struct buf *out, const char *address, int64_t port);
 
-/* Local time: "12:00:01", with the date "2026-12-19 12:00:01". */
+/* Appends the local time as "12:00:01", or as "2026-12-19 12:00:01" if has_date. */
 void screen_time(struct buf *out, int64_t wall_us, bool has_date);
 
-/* Columns whose widths are known when all rows are. */
+/* A text table. Cells are buffered, because the column widths depend on all rows. */
 struct screen_table {
     size_t n_columns, n_cells, cap;
-    char **cells;   /* owned */
-    bool has_color; /* cells of one word with a colour get it */
-    bool failed;    /* no memory: some cells are missing */
+    char **cells;   /* owned strings in row-major order */
+    bool has_color; /* color the cells that screen_color recognizes */
+    bool failed;    /* out of memory, so some cells are missing */
 };
 
+/* Initializes an empty table of up to SCREEN_COLUMNS_MAX columns; screen_table_fini frees its cells. */
 void screen_table_init(struct screen_table *t, size_t n_columns, bool has_color);
 void screen_table_fini(struct screen_table *t);
-/* The next cell, row after row; copied and cleaned. */
+/* These append the next cell in row-major order. The text is copied and sanitized with screen_text. */
 void screen_cell(struct screen_table *t, const char *text);
 void screen_cell_number(struct screen_table *t, long long n);
-/* All rows, two blanks between columns, none at the end of a line. */
+/* Appends all rows, with two spaces between columns and no trailing spaces. */
 void screen_table_write(const struct screen_table *t, struct buf *out);
-/* "N of ALL" on standard error, in place, if that is a terminal and there are so many that it takes a while. */
+/* Updates an "N of TOTAL" line on stderr, but only on a terminal and for a large total. */
 void screen_progress(size_t n, size_t all);
-/* To stdout; false if that failed. */
+/* These write a buffer to stdout or to a stream, and flush it. They return false on failure. */
 bool screen_print(const struct buf *text);
 bool screen_print_to(FILE *to, const struct buf *text);
 

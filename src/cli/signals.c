@@ -1,5 +1,4 @@
-/* Signals as values; see signals.h. The mask from before is the one thing kept here: it is the process's, not
- * anybody's. */
+/* Synchronous signal handling; see signals.h. The saved mask is a global because it belongs to the whole process. */
 #include "cli/signals.h"
 
 #include <errno.h>
@@ -25,7 +24,7 @@ int signals_block(void)
 {
     sigset_t set = ours();
     sigprocmask(SIG_BLOCK, &set, &before);
-    return signalfd(-1, &set, SFD_CLOEXEC | SFD_NONBLOCK); /* only ever polled: signals_wait takes them */
+    return signalfd(-1, &set, SFD_CLOEXEC | SFD_NONBLOCK); /* only polled; signals_wait consumes the signals */
 }
 
 const sigset_t *signals_before(void)

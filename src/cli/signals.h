@@ -1,17 +1,16 @@
-/* Signals as values, taken one by one between other work: they are blocked, and waited for with a deadline. */
+/* Synchronous signal handling. Signals are blocked and then fetched one at a time, with a deadline. */
 #ifndef CLI_SIGNALS_H
 #define CLI_SIGNALS_H
 
 #include <signal.h>
 #include <stdint.h>
 
-/* What `run` and `register --keep` wait for: SIGTERM, SIGINT, SIGCHLD, and what is passed on (SIGHUP, SIGQUIT, SIGUSR1,
- * SIGUSR2).
- * Returns a descriptor that is readable while one waits, for the life of the process; -1 if there is none to have. */
+/* Blocks SIGTERM, SIGINT, SIGCHLD, SIGHUP, SIGQUIT, SIGUSR1 and SIGUSR2. Returns a descriptor that is readable while
+ * one of them is pending, or -1 on failure. It stays open for the life of the process. */
 int signals_block(void);
-/* The mask from before signals_block, for a child. */
+/* Returns the signal mask from before signals_block, to restore in a child process. */
 const sigset_t *signals_before(void);
-/* The next signal, or 0 once clock_mono_ms has passed the deadline (UINT64_MAX: never). */
+/* Returns the next signal, or 0 when clock_mono_ms reaches the deadline. UINT64_MAX waits indefinitely. */
 int signals_wait(uint64_t deadline_ms);
 
 #endif

@@ -1,5 +1,5 @@
-/* If the server no longer has what came since (it was restarted, or too much has happened), it sends what is there
- * now. */
+/* Resumes with WATCH FROM. If the server no longer has the missed changes, because it restarted or its change log
+ * overflowed, it sends a snapshot instead. */
 #include "cli/stream.h"
 
 #include <inttypes.h>
@@ -9,7 +9,8 @@
 
 #include "cli/backoff.h"
 
-/* A snapshot's frames have the revisions of their instances, in no order: only "live" says where they stand. */
+/* Saves the revision to resume from. Snapshot frames are skipped, because their revisions are unordered; the "live"
+ * frame that follows them has the snapshot's revision. */
 static void remember(struct stream *s, const struct reply *f)
 {
     bool is_live = f->n >= 2 && f->items[1].type == REPLY_NUMBER && f->items[0].type == REPLY_TEXT &&
@@ -19,7 +20,7 @@ static void remember(struct stream *s, const struct reply *f)
         snprintf(s->from, sizeof(s->from), "%" PRId64, f->items[1].number);
 }
 
-/* One connection, for as long as it lasts. CLI_UNREACHABLE, with `e`, when it ends. */
+/* Streams over one connection. Returns CLI_UNREACHABLE and sets `e` when the connection is lost. */
 static int follow(struct stream *s, struct err *e)
 {
     const char *words[5];

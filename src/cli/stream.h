@@ -1,5 +1,4 @@
-/* What WATCH streams, for as long as it takes: a connection that is lost is made again, and goes on behind the last
- * frame. */
+/* Follows a WATCH stream indefinitely. After a lost connection, reconnects and resumes after the last frame. */
 #ifndef CLI_STREAM_H
 #define CLI_STREAM_H
 
@@ -7,16 +6,16 @@
 
 struct stream {
     struct cli *cli;
-    const char *words[3]; /* the request without FROM; `n_words` of them */
+    const char *words[3]; /* the WATCH request, without the FROM argument */
     size_t n_words;
-    char from[24]; /* the last revision seen; "" if none */
-    /* Each frame. CLI_OK: go on. */
+    char from[24]; /* the last revision received, or "" if none */
+    /* Called for each frame. A result other than CLI_OK ends the stream. */
     int (*show)(const struct cli *cli, const struct reply *frame);
     struct client client;
-    bool has_seen; /* a frame came over this connection */
+    bool has_seen; /* the current connection has received a frame */
 };
 
-/* Until `show` or the server ends it: the exit status, which is explained. */
+/* Runs until on_frame fails or the server reports an error. Prints the error and returns the exit status. */
 int stream_run(struct stream *s);
 
 #endif

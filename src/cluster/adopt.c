@@ -1,13 +1,14 @@
-/* Instances that nobody keeps (rule 7): their owner has no node key any more.
+/* Adopts orphaned instances, whose owner no longer has a node key (rule 7 in docs/design/lease-protocol.md).
  *
- * The happy path: each live node looks through them in rounds of ROUND_MS and takes those for which it comes first by
- * rendezvous hashing over the live nodes; in a further round also those for which it comes next, so that whoever fails
- * to is not waited for. As long as that one goes on taking others it is: two that write the same instances are slower
- * than one. Taking is told to the registry (NEWS_ORPHANED), which puts the instance with this node as owner; the
- * compare lets one of them win. Only some are on their way at a time, so that other writes do not wait behind them.
+ * Each live node scans the orphans every ROUND_MS and adopts those for which it ranks first by rendezvous hashing.
+ * Lower-ranked nodes follow in later rounds, so a failing node does not block adoption. They keep waiting while a
+ * higher-ranked node makes progress, because two nodes that write the same instances are slower than one.
  *
- * What can go wrong: etcd was restored from a backup, and lacks what was registered since. Its owner takes it anew,
- * likewise. What is not there after two sessions is gone. */
+ * On NEWS_ORPHANED, the registry writes the instance with this node as owner, and the compare-and-swap lets only one
+ * node win. The number of pending adoptions is limited so that they do not delay other writes.
+ *
+ * An etcd restored from a backup lacks the instances registered since. Their owners rewrite them by the same mechanism.
+ * Instances that are still missing after two session durations are removed. */
 #include "cluster/private.h"
 
 #include <string.h>
@@ -15,18 +16,19 @@
 #include "base/hash.h"
 
 #define ROUND_MS  1000
-#define FULL_MS   4000 /* etcd had no space: so long nothing is taken over, which would be refused */
-#define AHEAD     1000 /* ops on their way at most */
-#define SLICE     5000 /* keys looked at in a turn */
-#define DRAW_MS   20   /* between two that are taken from a live node */
-#define DRAW_LOOK 100  /* keys, for one that was imported */
+#define FULL_MS   4000 /* Adoption pauses this long after etcd has rejected a write for lack of space. */
+#define AHEAD     1000 /* Adoption pauses while this many writes are pending. */
+#define SLICE     5000 /* Maximum keys of one node scanned per event loop iteration. */
+#define DRAW_MS   20   /* Minimum interval between takeovers from a live node. */
+#define DRAW_LOOK 100  /* Maximum keys scanned to find an imported instance to take over. */
 
 static uint64_t weight(const struct node *n, const char *path, size_t len)
 {
-    return hash_bytes(path, len, hash_bytes(n->name, strlen(n->name), 0)); /* the same on all nodes */
+    return hash_bytes(path, len, hash_bytes(n->name, strlen(n->name), 0)); /* Fixed seed, so that all nodes agree. */
 }
 
-/* Live nodes that come before this one are left their time, and more of it while they are taking. */
+/* Returns true once this node has waited ROUND_MS for each live node that ranks higher for the instance. The wait
+ * restarts whenever one of those nodes adopts an instance. */
 static bool is_our_turn(const struct cluster *c, const struct node *owner, const char *path)
 {
     size_t len = strlen(path);
@@ -45,11 +47,11 @@ static bool is_for_us(const struct cluster *c, const struct node *owner, const s
     if (write_find(c, k->path) != NULL)
         return false;
     if (k->is_lost && owner != c->self && c->now_ms < c->lost_ms)
-        return false; /* its owner may be about to put its own key again */
+        return false; /* After an etcd restore, the owner may be about to rewrite its node key. */
     return owner == c->self ? k->is_lost : is_our_turn(c, owner, k->path);
 }
 
-/* By rendezvous hashing over the live nodes but `owner`. */
+/* Returns true if this node ranks first for `path` by rendezvous hashing over the live nodes other than `owner`. */
 static bool is_first(const struct cluster *c, const struct node *owner, const char *path)
 {
     size_t len = strlen(path);
@@ -60,8 +62,8 @@ static bool is_first(const struct cluster *c, const struct node *owner, const ch
     return true;
 }
 
-/* Renewals even the shares out (nodes.c), but nobody renews what the leader registers for keys of others. So the other
- * nodes take some of it, one at a time: each is a write. */
+/* Takes over one imported instance from `n` if that node is overloaded. Other instances are rebalanced on renewal
+ * (nodes.c), but imported ones are never renewed. Each takeover is an etcd write, so they are rate limited. */
 static void draw(struct cluster *c, struct node *n)
 {
     if (!node_has_too_many(c, n) || !is_due(c, c->draw_ms))
@@ -72,14 +74,14 @@ static void draw(struct cluster *c, struct node *n)
         list_remove(&k->link);
         list_push(&n->keys, &k->link);
         if (k->is_imported && write_find(c, k->path) == NULL && is_first(c, n, k->path)) {
-            (void)!news_orphaned(c, k->path); /* without memory another one comes */
+            (void)!news_orphaned(c, k->path); /* If out of memory, the next attempt picks another instance. */
             c->draw_ms = due_in(c, DRAW_MS);
             return;
         }
     }
 }
 
-/* Goes on with the present round; returns how many were taken. */
+/* Continues the scan of the instances of `n`. Returns the number of adoptions started, at most `max`. */
 static size_t look_through(struct cluster *c, struct node *n, size_t max)
 {
     size_t taken = 0;
@@ -87,7 +89,7 @@ static size_t look_through(struct cluster *c, struct node *n, size_t max)
         struct key *k = CONTAINER_OF(n->keys.next, struct key, link);
         if (is_for_us(c, n, k)) {
             if (news_orphaned(c, k->path) != 0)
-                return max; /* no memory: later */
+                return max; /* Out of memory: retry in a later iteration. */
             taken++;
         }
         list_remove(&k->link);
@@ -99,7 +101,7 @@ static size_t look_through(struct cluster *c, struct node *n, size_t max)
     return taken;
 }
 
-/* Others have had the time to put what the restored etcd lacked. */
+/* Removes the instances that were lost in an etcd restore and that their live owners have not rewritten in time. */
 static void forget_lost(struct cluster *c)
 {
     static const struct store_record gone = {.reason = CHANGE_DEREGISTERED};

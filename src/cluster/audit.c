@@ -1,31 +1,31 @@
-/* Is what we know what etcd has? Watches of some versions of etcd have lost events. So each some AUDIT_MS etcd is
- * asked, at the revision that our copy has reached, how many instances there are, and which have changed since the last
- * time. A difference leads to a new copy, which mends and counts it.
+/* Verifies the local replica against etcd, because watches in some etcd versions lose events. About every AUDIT_MS, the
+ * audit reads the number of instances and the keys modified since the previous audit, at the replica's revision. A
+ * mismatch triggers a resync, which repairs and counts the differences.
  *
- * What can go wrong: while the answer is on its way keys change, which is no difference, or go, and then nobody can
- * tell whether we knew them: the next time looks at the same changes again. */
+ * A key that is updated during the request is not a mismatch. A key that is deleted during the request can no longer be
+ * verified, so the next audit covers the same revisions again. */
 #include "cluster/private.h"
 
 #include <string.h>
 
 #define AUDIT_MS  60000
-#define AUDIT_MAX 10000 /* changes looked at: of more, the first */
+#define AUDIT_MAX 10000 /* Maximum modified keys verified per audit; the rest are skipped. */
 
-/* Do we know this change, or a later one? */
+/* Returns true if the replica has this version of the key or a later one. */
 static bool is_known(struct cluster *c, const struct etcd_kv *kv)
 {
     char path[KEY_MAX];
     size_t prefix = c->prefix_len + strlen("instances/");
     if (kv->key_len <= prefix || kv->key_len - prefix >= sizeof(path) || memchr(kv->key, '\0', kv->key_len) != NULL)
-        return true; /* none of ours */
+        return true; /* Not a valid rollcall key, so ignore it. */
     memcpy(path, kv->key + prefix, kv->key_len - prefix);
     path[kv->key_len - prefix] = '\0';
     const struct key *k = key_find(c, path);
     return k != NULL ? k->mod >= kv->mod_revision : c->audit.is_doubtful;
 }
 
-/* Whoever takes a live node for a dead one takes over its instances at each renewal; so nodes are looked at, too. They
- * are few, and change rarely: if one did meanwhile the next time will do. */
+/* Verifies the node keys. If this node wrongly considered a peer dead, it would take over that peer's instances on
+ * every renewal. Node keys rarely change, so if one changed during the request, the check is left to the next audit. */
 static void nodes_done(void *arg, int code, const char *why, const struct etcd_range_result *r)
 {
     struct cluster *c = arg;
@@ -41,7 +41,7 @@ static void nodes_done(void *arg, int code, const char *why, const struct etcd_r
     for (size_t i = 0; i < r->n && is_same; i++) {
         const struct etcd_kv *kv = &r->kvs[i];
         if (kv->key_len - prefix >= sizeof(name) || node_incarnation(kv) == 0)
-            continue; /* none of ours */
+            continue; /* Not a valid node key. */
         memcpy(name, kv->key + prefix, kv->key_len - prefix);
         name[kv->key_len - prefix] = '\0';
         const struct node *n = node_find(c, name);
@@ -82,7 +82,7 @@ static void audit_done(void *arg, int code, const char *why, const struct etcd_r
     cluster_wake(c);
 }
 
-/* A copy is as good as a look; what is lost after its revision is for the next one. */
+/* A resync counts as an audit, so the next audit covers only later revisions. */
 void audit_copied(struct cluster *c, int64_t revision)
 {
     c->audit.from = revision;

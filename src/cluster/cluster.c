@@ -1,4 +1,4 @@
-/* Joins the parts of one node (private.h draws them), and tells people how it is. */
+/* Lifecycle, store interface and status of a cluster node. private.h describes its components. */
 #include "cluster/private.h"
 
 #include <inttypes.h>
@@ -12,11 +12,11 @@
 #define ADDRESS_MAX  256
 #define LEAVE_MS     1000
 #define TOLD_MS      10000
-#define SHOWN_MS     3600000 /* so long a node that is gone and owns nothing is shown: somebody may look for it */
+#define SHOWN_MS     3600000 /* How long a dead node without instances stays in the node list, for operators. */
 #define RETRY_MIN_MS 50
 #define RETRY_MAX_MS 2000
 
-/* ── for the other parts ── */
+/* ── shared helpers ── */
 
 void cluster_log(struct cluster *c, enum log_level level, const char *event, const char *what, const char *why)
 {
@@ -41,7 +41,7 @@ void retry_later(struct cluster *c, struct retry *r)
     r->at_ms = due_in(c, jitter(c, r->wait_ms));
 }
 
-/* Some calls may fail while others do not: that is one line in TOLD_MS. */
+/* Logs etcd failures and recoveries. They can alternate quickly, so at most one failure is logged per interval. */
 static void log_etcd(struct cluster *c, bool is_failing)
 {
     bool is_too_soon = c->failing_told_ms != 0 && c->now_ms - c->failing_told_ms < TOLD_MS;
@@ -59,9 +59,9 @@ bool etcd_answered(struct cluster *c, int code, const char *why)
     if (code != 0) {
         (void)snprintf(c->counts.failing, sizeof(c->counts.failing), "%s", why[0] != '\0' ? why : err_meaning(code));
         c->full_ms = code == ERR_LIMIT ? c->now_ms : 0;
-    } else if (c->full_ms != 0) { /* then it answers what is no write, and that is no good news */
+    } else if (c->full_ms != 0) { /* A full etcd still serves reads, so this success is not a recovery. */
         return true;
-    } else if (c->counts.failing[0] != '\0') { /* what was put off is tried at once */
+    } else if (c->counts.failing[0] != '\0') { /* etcd has recovered: cancel the backoffs. */
         c->counts.failing[0] = '\0';
         retry_reset(&c->session.retry);
         retry_reset(&c->copy.retry);
@@ -97,7 +97,7 @@ size_t key_name(const struct cluster *c, const char *name, const char *path, cha
     return (size_t)snprintf(out, KEY_MAX, "%s%s%s", c->options.prefix, name, path);
 }
 
-/* ── its life ── */
+/* ── lifecycle ── */
 
 static int check_options(const struct cluster_options *o, struct err *e)
 {
@@ -118,7 +118,7 @@ static int check_options(const struct cluster_options *o, struct err *e)
     return 0;
 }
 
-/* Copies `from` to *at, which moves behind it. */
+/* Copies the string `from` to `*at`, advances `*at` past it and returns the copy. */
 static const char *keep(char **at, const char *from)
 {
     size_t size = strlen(from) + 1;
@@ -205,12 +205,12 @@ void cluster_free(struct cluster *c)
 static void revoked(void *arg, int code, const char *why)
 {
     struct cluster *c = arg;
-    (void)code, (void)why; /* if it was not heard the session ends by itself */
+    (void)code, (void)why; /* If the revocation failed, the session expires by itself. */
     c->left_ms = c->now_ms;
     cluster_wake(c);
 }
 
-/* What the node has to keep for others goes first: without its session it may write nothing. */
+/* Advances cluster_leave. A pending key-value write may finish first, because writes fail without the session. */
 static void leave_begin(struct cluster *c)
 {
     void (*left)(void *) = c->left;
@@ -258,7 +258,7 @@ void cluster_leave(struct cluster *c, void (*done)(void *arg), void *arg)
     cluster_wake(c);
 }
 
-/* ── the store ── */
+/* ── store interface ── */
 
 struct store *cluster_store(struct cluster *c)
 {
@@ -278,7 +278,7 @@ static int submit(struct store *s, const struct store_op *op)
     case STORE_SYNC:
         return view_sync(c, op);
     case STORE_NOTE:
-        break; /* what files define is no business of other nodes */
+        break; /* The health of static (file-defined) instances is not shared with other nodes. */
     }
     return 0;
 }
@@ -292,7 +292,7 @@ static uint64_t revision(const struct store *s)
 static void store_status(struct store *s, struct store_status *out)
 {
     const struct cluster *c = (const struct cluster *)(void *)s;
-    *out = (struct store_status){.registry = c->epoch.offset, /* raised when etcd was replaced or restored */
+    *out = (struct store_status){.registry = c->epoch.offset, /* Changes when etcd is replaced or restored. */
                                  .writes = c->counts.writes,
                                  .commits = c->counts.transactions,
                                  .waiting = c->writes.len};
@@ -311,7 +311,7 @@ const struct store_vtable store_cluster = {
     .kept = values_kept,
 };
 
-/* ── how it is ── */
+/* ── status ── */
 
 bool cluster_is_ready(const struct cluster *c)
 {

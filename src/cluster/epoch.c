@@ -1,15 +1,13 @@
-/* Public revisions: offset + PLACES x (etcd's revision) + the place of the change among those of its transaction. They
- * are the same on all nodes, and never go back: not even when etcd is replaced by an empty one or restored from a
- * backup. Then its own revisions begin again somewhere below, and whoever sees it first raises the offset above all
- * that was ever given out.
+/* Computes the public revisions that clients see: offset + TXN_POSITIONS x etcd revision + position of the change in
+ * its transaction. They are equal on all nodes and never decrease. When etcd is replaced by an empty one or restored
+ * from a backup, its own revisions go back, so the first node to notice raises the offset above all issued revisions.
  *
- * How that is seen: the id of etcd's cluster is another one, or a linearizable read answers with a smaller revision
- * than before. Other nodes see the same, or the new offset. A new offset is at least the wall clock in microseconds,
- * which runs ahead of any etcd: so it is above all former revisions even if nobody is left who knows them.
+ * A node notices this when the etcd cluster ID changes, a linearizable read returns a lower revision than before, or
+ * another node has raised the offset. A new offset is at least the wall clock in microseconds, which grows faster than
+ * the revisions. It therefore exceeds all earlier revisions even if no running node remembers them.
  *
- * It is a multiple of PLACES: what the changes of a transaction have in common can be seen in their revisions.
- *
- * What can go wrong: two nodes raise it at once. They compare and swap, and the one that fails reads it again. */
+ * The offset is a multiple of TXN_POSITIONS, so the revisions of one transaction differ only in their low bits. It is
+ * written by compare-and-swap; if two nodes raise it concurrently, the loser reads it again. */
 #include "cluster/private.h"
 
 #include <string.h>
@@ -32,7 +30,7 @@ int64_t epoch_revision(const struct cluster *c, uint64_t public)
     return public > c->epoch.offset ? (int64_t)((public - c->epoch.offset) / PLACES) : 0;
 }
 
-/* Above all that this node has ever told. */
+/* Returns an upper bound of the public revisions that this node has issued. */
 static uint64_t highest(const struct cluster *c)
 {
     return c->epoch.offset != 0 ? epoch_public(c, c->received, PLACES - 1) : 0;
@@ -55,7 +53,7 @@ const struct etcd_kv *epoch_find(const struct cluster *c, const struct etcd_rang
     return NULL;
 }
 
-/* Revisions of the former epoch say nothing of this etcd. Whatever it has is told again. */
+/* Invalidates the revisions of the previous epoch, so that the resync delivers every key to the registry again. */
 static void forget_revisions(struct cluster *c)
 {
     MAP_FOR_EACH (struct key, k, &c->keys, node) {
@@ -86,7 +84,7 @@ bool epoch_enter(struct cluster *c, const struct etcd_header *header, const stru
 static void raise_done(void *arg, int code, const char *why, const struct etcd_txn_result *result)
 {
     struct cluster *c = arg;
-    (void)result; /* the copy begins again, and sees */
+    (void)result; /* The resync restarts and reads the current epoch, whichever node wrote it. */
     c->copy.is_asking = false;
     if (!etcd_answered(c, code, why))
         retry_later(c, &c->copy.retry);

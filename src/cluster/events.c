@@ -1,11 +1,11 @@
-/* What the keys below our prefix mean, whether they come one by one from the watch or all together in a copy.
+/* Applies etcd keys to the local replica, whether they come from the watch or from a resync.
  *
- * The happy path: the events of one revision are one transaction of somebody. `last` among them tells whose, and so
- * which of our own ops are done; every other instance is told to the registry as another node wrote it. The node key of
- * this process is the fence for its writes (session.c).
+ * The events of one revision belong to one transaction. The event for the key `last` identifies the writer, and thus
+ * which of this node's writes have committed. All other instance events reach the registry as remote changes. Events
+ * for this process's node key update the write fence (session.c).
  *
- * What can go wrong: revisions that came before are told again: they are skipped. A value is wrong: it is logged, and
- * counts as no instance. No memory: all is copied anew, and what was on its way is undecided. */
+ * Repeated revisions are skipped. An invalid value is logged and treated as an absent instance. Running out of memory
+ * triggers a resync, and the outcome of in-flight writes is then unknown. */
 #include "cluster/private.h"
 
 #include <inttypes.h>
@@ -14,10 +14,10 @@
 
 #include "base/hash.h"
 
-/* What a revision has in common. */
+/* State shared by the events of one etcd revision. */
 struct revision_context {
     int64_t revision;
-    size_t place; /* of the next instance */
+    size_t place; /* Position of the next instance change within the transaction. */
     struct last last;
 };
 
@@ -30,22 +30,22 @@ static void note(struct cluster *c, struct key *k, struct node *owner, uint64_t 
     k->place = (uint8_t)(x->place < PLACES ? x->place : PLACES - 1);
 }
 
-/* Its owner as the registry knows it. What is of our name becomes ours only with the node key: until then a process
- * that had the name before may renew its leases. */
+/* Returns the owner to report to the registry, or NULL for this process. An instance under this node's name counts as
+ * remote until this process holds the node key, because the previous process may still renew its lease. */
 static struct owner *told_owner(const struct cluster *c, struct key *k)
 {
     k->is_former = k->owner == c->self && !c->session.was_taken;
     return k->owner == c->self && !k->is_former ? NULL : &k->owner->owner;
 }
 
-/* Whoever deletes by hand gives no reason. */
+/* Reports a removed instance to the registry. A manual delete in etcd has no reason and counts as a deregistration. */
 static int tell_nothing(struct cluster *c, const char *path, struct revision_context *x)
 {
     const struct store_record gone = {.reason = x->last.reason != 0 ? x->last.reason : CHANGE_DEREGISTERED};
     return news_copied(c, path, &gone, x->revision, x->place++);
 }
 
-/* A value that makes no instance: the key is there, and for the registry nothing is. */
+/* Handles an invalid value: tracks the key, but reports the instance to the registry as absent. */
 static int instance_wrong(struct cluster *c, struct key *k, struct revision_context *x, const struct err *e)
 {
     cluster_log(c, LOG_LEVEL_WARN, "invalid_etcd_value", k->path, e->text);
@@ -85,7 +85,7 @@ static int instance_put(struct cluster *c, const char *path, const struct etcd_k
     return rc;
 }
 
-/* An op of our own: the registry has what it wrote. */
+/* Completes one of this node's own writes. The value needs no parsing, because the registry already has it. */
 static int instance_done(struct cluster *c, struct write *w, struct revision_context *x)
 {
     struct key *k = w->value != NULL ? key_make(c, w->path) : NULL;
@@ -102,7 +102,7 @@ static int instance_done(struct cluster *c, struct write *w, struct revision_con
     return has_memory ? 0 : ERR_NOMEM;
 }
 
-/* A name that is none of ours: nobody is told, but etcd counts it (audit.c). */
+/* Tracks a key with an invalid instance name. The registry never sees it, but the key count in audit.c includes it. */
 static int stray(struct cluster *c, const char *path, bool is_delete, const struct revision_context *x)
 {
     struct key *k = is_delete ? key_find(c, path) : key_make(c, path);
@@ -129,15 +129,15 @@ static int instance_event(struct cluster *c, const char *path, const struct etcd
 
 /* ── all keys ── */
 
-/* What follows `prefix` in the name; NULL: it does not begin so. */
+/* Returns the rest of `name` after `prefix`, or NULL if `name` does not start with `prefix`. */
 static const char *after(const char *name, const char *prefix)
 {
     size_t len = strlen(prefix);
     return strncmp(name, prefix, len) == 0 ? name + len : NULL;
 }
 
-/* The name below our prefix, terminated. None of ours is too long or has a NUL: among the instances, which are counted
- * (audit.c), another name stands for such a one; elsewhere there is none, and false is returned. */
+/* Copies the key without the cluster prefix to `out` as a string. Returns false if the key is too long or contains a
+ * NUL, except below instances/: audit.c counts those keys, so they get a hash as a substitute name. */
 static bool name_of(const struct cluster *c, const struct etcd_kv *kv, char out[KEY_MAX])
 {
     static const char counted[] = "instances/";
@@ -173,7 +173,7 @@ static int apply(struct cluster *c, const struct etcd_kv *kv, bool is_delete, st
     return 0;
 }
 
-/* ── a copy ── */
+/* ── resync ── */
 
 int event_copied(struct cluster *c, const struct etcd_kv *kv)
 {
@@ -183,7 +183,7 @@ int event_copied(struct cluster *c, const struct etcd_kv *kv)
     struct key *k = path != NULL ? key_find(c, path) : NULL;
     bool is_same = k != NULL && k->mod == kv->mod_revision;
     bool is_known = is_same && !(k->is_former && c->session.was_taken);
-    x.place = is_same ? k->place : 0; /* or the registry would take its new owner for old news */
+    x.place = is_same ? k->place : 0; /* With a lower position, the registry would ignore the new owner as outdated. */
     if (!is_known) {
         int rc = apply(c, kv, false, &x);
         k = rc == 0 && path != NULL ? key_find(c, path) : NULL;
@@ -196,9 +196,9 @@ int event_copied(struct cluster *c, const struct etcd_kv *kv)
     return 0;
 }
 
-/* ── the watch ── */
+/* ── watch ── */
 
-/* What `last` says of this revision. False: public revisions begin elsewhere now. */
+/* Parses the key `last` from the events of one revision. Returns false if the epoch (revision offset) has changed. */
 static bool read_last(const struct cluster *c, const struct etcd_event *events, size_t n, struct last *out)
 {
     char name[KEY_MAX];
@@ -215,7 +215,7 @@ static bool read_last(const struct cluster *c, const struct etcd_event *events, 
     return epoch == 0 || epoch == c->epoch.offset;
 }
 
-/* The events of one revision. */
+/* Applies the events of one revision. */
 static int apply_all(struct cluster *c, const struct etcd_event *events, size_t n, const struct last *last)
 {
     struct revision_context x = {.revision = events[0].kv.mod_revision, .last = *last};

@@ -1,13 +1,12 @@
-/* Reading and writing values by a table. The texts are foreign bytes: anybody with access to etcd may have written
- * them.
+/* Table-driven formatting and parsing of etcd values. The input is untrusted, because any etcd client may have written
+ * it. Parsing fails on a line without a value and on an invalid number.
  *
- * The happy path: fields come in the order of the table, so each line is compared with one word. What can go wrong: a
- * line without a value, or a number that is none. */
+ * Fields normally appear in table order, so each line needs only one string comparison. */
 #include "cluster/fields.h"
 
 #include <string.h>
 
-#define DIGITS_MAX 20 /* of a uint64_t */
+#define DIGITS_MAX 20 /* Maximum decimal digits of a uint64_t. */
 
 static void write_number(uint64_t n, struct buf *out)
 {
@@ -55,7 +54,7 @@ static bool read_number(const char *text, uint64_t *out)
     return true;
 }
 
-/* The row of this word, looked for from `*next` on, where it is expected. */
+/* Finds the row for a field name, or returns NULL. The search starts at index `*next`, the most likely match. */
 static const struct record_field *find_row(const struct record_field *rows, size_t n, const char *word, size_t *next)
 {
     for (size_t i = 0; i < n; i++) {

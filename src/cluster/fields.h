@@ -1,10 +1,10 @@
-/* The values in etcd are lines of text, `word value`, so that `etcdctl get` shows them to people. One table of rows
- * writes and reads each kind of them:
+/* Values in etcd consist of `name value` lines, so that `etcdctl get` displays them readably. One table of fields
+ * drives both the formatting and the parsing of each kind of value:
  *
  *     static const struct record_field rows[] = {{"owner", offsetof(struct thing, owner)},
- *                                         {"lease_ms", offsetof(struct thing, lease_ms), .is_number = true}};
+ *                                                {"lease_ms", offsetof(struct thing, lease_ms), true}};
  *
- * A text must hold no line end. Words that are not in the table are skipped: a later version wrote them. */
+ * Strings must not contain a newline. Unknown fields are skipped, because a later version may have added them. */
 #ifndef CLUSTER_FIELDS_H
 #define CLUSTER_FIELDS_H
 
@@ -16,19 +16,19 @@
 
 struct record_field {
     const char *word;
-    size_t at; /* offset of a const char *, or of a uint64_t */
+    size_t at; /* Offset of the struct member: a uint64_t if is_number, otherwise a const char *. */
     bool is_number;
 };
 
-/* Each field on a line of its own; none for NULL and 0. */
+/* Appends one line per field of the struct `from`. Fields that are NULL or 0 are omitted. */
 void fields_format(const struct record_field *rows, size_t n, const void *from, struct buf *out);
-/* Takes `text` apart in place, up to its end or an empty line; what follows that goes to *rest ("" if there is
- * nothing). Fields that it does not have are left alone. ERR_FORMAT, with the line. */
+/* Parses `text` in place into the struct `to`, up to the end or an empty line, and sets `*rest` to the remainder
+ * (possibly ""). Members without a line are left unchanged. Returns 0, or ERR_FORMAT with the offending line in `e`. */
 int fields_parse(const struct record_field *rows, size_t n, char *text, void *to, char **rest,
                  struct err *e) MUST_CHECK;
 
 #define FIELDS_SHORT_MAX 1024
-/* The same for a value of less than FIELDS_SHORT_MAX bytes, copied to `room`: the texts point into that. */
+/* Like fields_parse, for a value shorter than FIELDS_SHORT_MAX. The parsed strings point into `scratch`. */
 int fields_parse_short(const struct record_field *rows, size_t n, const char *value, size_t len,
                        char room[FIELDS_SHORT_MAX], void *to) MUST_CHECK;
 

@@ -1,17 +1,18 @@
-/* How old our view is. `last` is put by each change of an instance, so its revision is the last change that there was.
- * Every third of freshness_ms it is read, linearizable: once the registry has been told of that revision it knows all
- * that was there when the read was sent. STORE_SYNC is the same on demand, shared by all that wait.
+/* Tracks the age of this node's view of etcd. Every instance write also writes the key `last`, so its revision is that
+ * of the latest change. The node reads this key linearizably every max_staleness_ms / 3. Once the registry has received
+ * that revision, it is complete as of the time the read was sent. STORE_SYNC makes the same read on demand, and
+ * concurrent requests share it.
  *
- * A view older than freshness_ms promises nothing and ends nothing (rule 3): somebody else may have taken an instance
- * over, and given it up again. That is judged at the beginning of each turn, before any request; a process that was
- * stopped sees it at once.
+ * With a view older than max_staleness_ms, the node neither acknowledges requests nor expires leases (rule 3), because
+ * another node may have taken over and removed an instance. The age is checked at the start of each event loop
+ * iteration, before any request, so a resumed process notices immediately.
  *
- * What can go wrong: the watch does not tell of a revision that is there. It is begun again. `last` has gone back: etcd
- * was restored. */
+ * If the watch fails to deliver a revision that the read has seen, the watch is restarted. If the revision of `last`
+ * decreases, etcd was restored and the node resyncs. */
 #include "cluster/private.h"
 
-#define SYNC_MS   2000 /* from the request: then nobody knows */
-#define SYNCS_MAX 4    /* reads for them at a time */
+#define SYNC_MS   2000 /* Timeout of a STORE_SYNC request. */
+#define SYNCS_MAX 4    /* STORE_SYNC starts another read only if fewer than this many are in flight. */
 
 static const char no_view[] = "cannot confirm the current revision with etcd";
 
@@ -36,16 +37,16 @@ int view_sync(struct cluster *c, const struct store_op *op)
     return 0;
 }
 
-/* ── a read ── */
+/* ── freshness reads ── */
 
 static void give_back(struct cluster *c, struct look *l)
 {
-    list_splice(&l->syncs, &c->syncs); /* those of the look are older */
+    list_splice(&l->syncs, &c->syncs); /* Keep the oldest requests first: those of this read. */
     list_splice(&c->syncs, &l->syncs);
     l->is_used = false;
 }
 
-/* Is that the etcd whose copy we have? */
+/* Triggers a resync if the response shows that etcd was replaced or restored. */
 static void check_etcd(struct cluster *c, const struct look *l, const struct etcd_header *header)
 {
     if (header->cluster != c->epoch.cluster || header->revision < l->received || l->revision < l->last)
@@ -84,7 +85,7 @@ static void look(struct cluster *c)
         l->sent_ms = c->now_ms;
         l->received = c->received;
         l->last = c->last;
-        if (!writes_haunt(c)) /* or they wait */
+        if (!writes_haunt(c)) /* STORE_SYNC requests wait until abandoned creates are resolved (rule 10). */
             list_splice(&l->syncs, &c->syncs);
         c->parts.etcd->vtable->range(c->parts.etcd, &r, CALL_MS, look_done, l);
         return;
@@ -99,9 +100,9 @@ static size_t on_their_way(const struct cluster *c)
     return n;
 }
 
-/* ── what it is good for ── */
+/* ── confirmation and timeouts ── */
 
-/* The registry knows all that was there when it was sent. */
+/* The registry has caught up with this read: records the freshness and completes its STORE_SYNC requests. */
 static void confirmed(struct cluster *c, struct look *l)
 {
     if (l->sent_ms > c->fresh_ms)
@@ -126,11 +127,11 @@ void view_follow(struct cluster *c)
     c->is_ready = c->is_ready || (!c->copy.is_wanted && told == c->received);
     if (!c->copy.is_wanted && !writes_haunt(c) && !list_is_empty(&c->syncs) && on_their_way(c) < SYNCS_MAX)
         look(c);
-    /* That it was paused is told first, however short it was. */
+    /* Resume only after the pause has been reported to the registry, however short it was. */
     if (c->is_paused && c->is_pause_told && !c->copy.is_wanted && told == c->received && view_is_fresh(c)) {
         c->is_paused = false;
         c->was_trusted = true;
-        cluster_wake(c); /* there may be orphans, or no leader */
+        cluster_wake(c); /* There may be orphaned instances to adopt or a leader to elect. */
     }
 }
 
@@ -156,7 +157,7 @@ void view_begin(struct cluster *c)
         if (is_silent && copy_is_followed(c))
             copy_watch_again(c);
     }
-    if (is_due(c, c->look_ms)) { /* also the beat at which all deadlines are looked at */
+    if (is_due(c, c->look_ms)) { /* This timer also ensures that all other deadlines are checked regularly. */
         c->look_ms = due_in(c, c->options.freshness_ms / 3);
         if (!c->copy.is_wanted)
             look(c);

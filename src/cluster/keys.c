@@ -1,6 +1,6 @@
-/* What there is below instances/ in etcd, as far as the events have come: of each key its revision and its owner. So it
- * is known what a new copy changes, what an owner leaves behind, and what a write must compare where the registry knows
- * of nothing: a held id whose time is over, or a value that is wrong. */
+/* Tracks the revision and owner of every etcd key below instances/, as of the events received. This shows which keys a
+ * resync has changed and which instances a dead node leaves behind. It also supplies the revision that a write must
+ * compare for keys that the registry does not know: expired re-registration blocks and invalid values. */
 #include "cluster/private.h"
 
 #include <stdlib.h>

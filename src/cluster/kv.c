@@ -1,19 +1,19 @@
-/* Values beside the registry (store_vtable.keep): the keys kept/KEY. Each node has a copy, so that whoever leads next
- * goes on from them.
+/* Key-value state outside the registry (store_vtable.kv_put), stored as kept/KEY. Every node replicates it, so that the
+ * next leader can continue from it.
  *
- * The happy path: what was set is gathered for a turn, and one transaction writes it, fenced as all others are; if a
- * key is among it that only the leader writes, it compares the leader's key, too. One at a time is on its way, so they
- * are done in order.
+ * The changes of one event loop iteration are written in one transaction, which compares the fence (session.c) like
+ * every write. If it contains a leader-only key, it also compares the leader key. Only one transaction is in flight at
+ * a time, which preserves the order.
  *
- * What can go wrong: nobody knows whether a transaction was done. Then the fence is moved (session.c), so that it never
- * will be later, and its values go out again. Another node leads meanwhile: what only the leader writes is dropped, for
- * that node has gone on from what was there. */
+ * If the outcome of a transaction is unknown, the node advances the fence so that it cannot commit later, and resends
+ * the values. If another node has become the leader, unsaved leader-only values are dropped, because that node has
+ * continued from the stored state. */
 #include "cluster/private.h"
 
 #include <string.h>
 
-#define OPS_MAX   100          /* of a transaction: etcd takes ETCD_TXN_OPS */
-#define BYTES_MAX (512 * 1024) /* of values, about: etcd takes requests of 1.5 MiB */
+#define OPS_MAX   100          /* Maximum operations per transaction; must not exceed ETCD_TXN_OPS. */
+#define BYTES_MAX (512 * 1024) /* Approximate limit on value bytes per transaction; etcd accepts 1.5 MiB. */
 
 static bool is_led_by_other(const struct cluster *c)
 {
@@ -76,8 +76,8 @@ static void sent(void *arg, int code, const char *why, const struct etcd_txn_res
     retry_later(c, &v->retry);
 }
 
-/* The next ones that go together. Without the leader's place its own wait: it may come back. True: the leader's are
- * among them. */
+/* Moves the next batch from `unsaved` to `sending` and counts it in `*n`. Leader-only values stay queued while this
+ * node is not the leader, since it may be re-elected. Returns true if the batch contains a leader-only value. */
 static bool take(struct cluster *c, size_t *n)
 {
     struct values *v = &c->values;
@@ -129,9 +129,9 @@ void values_begin(struct cluster *c)
     c->parts.etcd->vtable->txn(c->parts.etcd, &txn, CALL_MS, sent, c);
 }
 
-/* ── what etcd has ── */
+/* ── replication ── */
 
-/* What this node has set since is newer, whoever wrote that. */
+/* Reports a value from etcd to the callback, unless this node has a newer, uncommitted value for the key. */
 static int tell(struct cluster *c, const char *key, const void *value, size_t len)
 {
     bool is_newer_here = kept_find(&c->values.sending, key) != NULL || kept_find(&c->values.unsaved, key) != NULL;
@@ -140,7 +140,7 @@ static int tell(struct cluster *c, const char *key, const void *value, size_t le
 
 static void forget(struct cluster *c, struct kept_value *v)
 {
-    (void)tell(c, v->key, NULL, 0); /* which needs no memory */
+    (void)tell(c, v->key, NULL, 0); /* Reporting a deletion allocates no memory, so it cannot fail. */
     kept_drop(&c->values.known, v);
 }
 
@@ -157,10 +157,10 @@ int values_event(struct cluster *c, const char *key, const struct etcd_kv *kv, b
     if (!is_same) {
         int rc = kept_set(known, key, kv->value, kv->value_len);
         if (rc != 0)
-            return rc == ERR_NOMEM ? rc : 0; /* too long: none of ours */
+            return rc == ERR_NOMEM ? rc : 0; /* Ignore an oversized entry, which rollcall cannot have written. */
         v = kept_find(known, key);
         if (tell(c, key, v->data, v->len) != 0) {
-            kept_drop(known, v); /* the next copy tells it again */
+            kept_drop(known, v); /* This makes the next resync report the value again. */
             return ERR_NOMEM;
         }
     }

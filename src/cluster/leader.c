@@ -1,12 +1,13 @@
-/* One node does what only one may do: the key `leader` is put by whoever finds none, and goes with that node's session.
+/* Leader election and the leader's tasks. Any node that finds no `leader` key tries to create it. The key is attached
+ * to that node's session and expires with it.
  *
- * The leader drops old revisions of etcd's, which otherwise would grow until its quota is used up, and the keys of held
- * ids whose time is over. A late delete of one of those hurts nobody: it compares the revision. */
+ * The leader compacts etcd's history, which would otherwise exhaust the quota, and deletes expired re-registration
+ * blocks (DEREGISTER ... HOLD). A delayed delete is harmless, because it compares the key's revision. */
 #include "cluster/private.h"
 
 #include <string.h>
 
-/* between two looks at held ids; and how long they stay after their time, for clocks that differ */
+/* Interval between scans for expired re-registration blocks. Blocks also stay this much longer, for clock skew. */
 #define SWEEP_MS  60000
 #define SWEEP_MAX 100
 
@@ -21,7 +22,7 @@ int leader_event(struct cluster *c, const struct etcd_kv *kv, bool is_delete)
     char name[NODE_NAME_MAX + 1] = "";
     if (!is_delete && kv->value_len < sizeof(name))
         memcpy(name, kv->value, kv->value_len);
-    bool is_good = node_name_is_good(name) && kv->lease != 0; /* without one it would never go */
+    bool is_good = node_name_is_good(name) && kv->lease != 0; /* A key without a lease would never expire. */
     struct node *n = is_good ? node_make(c, name) : NULL;
     if (is_good && n == NULL)
         return ERR_NOMEM;
@@ -38,7 +39,7 @@ int leader_event(struct cluster *c, const struct etcd_kv *kv, bool is_delete)
 static void campaign_done(void *arg, int code, const char *why, const struct etcd_txn_result *result)
 {
     struct cluster *c = arg;
-    (void)result; /* the event tells who won */
+    (void)result; /* The watch reports which node won the election. */
     c->leader.is_asking = false;
     (void)etcd_answered(c, code, why);
     retry_later(c, &c->leader.retry);
@@ -80,11 +81,11 @@ bool cluster_abdicate(struct cluster *c, etcd_txn_done *done, void *arg)
 static void compact_done(void *arg, int code, const char *why)
 {
     struct cluster *c = arg;
-    if (code != 0 && code != ERR_NOTFOUND) /* that: somebody else has */
+    if (code != 0 && code != ERR_NOTFOUND) /* ERR_NOTFOUND means that the revision is already compacted. */
         cluster_log(c, LOG_LEVEL_WARN, "compaction_failed", "etcd", why);
 }
 
-/* What was there one compact_ms ago, and has changed since, is needed by nobody. */
+/* Compacts etcd up to the revision recorded compact_ms ago, and records the current revision for the next run. */
 static void compact(struct cluster *c)
 {
     struct leader *l = &c->leader;

@@ -1,5 +1,4 @@
-/* How etcd's members are, one after the other, each some LOOK_MS: for people, and for warnings before its quota is used
- * up. */
+/* Polls the status of each etcd member every POLL_MS, for status output and quota warnings. */
 #include "cluster/private.h"
 
 #include <stdio.h>
@@ -12,7 +11,7 @@ static void member_done(void *arg, int code, const char *why, const struct etcd_
     struct members *m = &c->members;
     struct cluster_member *to = &m->members[m->asked];
     m->is_asking = false;
-    if (code == ERR_BADARG) { /* there are no more */
+    if (code == ERR_BADARG) { /* The index is past the last endpoint, so this round is complete. */
         m->n = m->asked;
         m->asked = 0;
         return;

@@ -1,21 +1,20 @@
-/* The copy of our prefix: all of it once, at one revision, then every change from the next one on.
+/* Maintains the local replica of the cluster's etcd keys: a full read at one revision (a resync), then a watch from the
+ * next revision. The resync reads PAGE keys at a time and requests each page after the registry has received the
+ * previous one. A watch that ends is restarted at the revision where it stopped.
  *
- * The happy path: pages of PAGE keys, each asked for when the registry has been told of the one before; then a watch. A
- * watch that ends is begun again where it ended.
- *
- * What can go wrong:
- * - etcd has dropped the revisions that a watch would need, was replaced or restored, or an event was lost: all is
- *   copied again. What has not changed is not told again; what etcd does not have any more goes at the end.
- * - There is no majority when we start: the copy of whichever member answers will do to answer DNS. Nothing is promised
- *   before a linearizable read has confirmed it (freshness.c).
- * - The first copy came before the node key was ours: then another one tells again what is of our name. */
+ * - Another resync is needed if etcd has compacted the revisions that the watch needs, was replaced or restored, or has
+ *   lost an event. Unchanged keys are not delivered again, and keys missing from etcd are removed at the end.
+ * - If etcd has no quorum at startup, the data of any member is good enough to serve DNS. The node acknowledges nothing
+ *   until a linearizable read has confirmed the replica (freshness.c).
+ * - If the initial load happened before this process held its node key, a second resync delivers the node's own
+ *   instances again. */
 #include "cluster/private.h"
 
 #include <stdio.h>
 #include <string.h>
 
 #define PAGE    5000
-#define PAGE_MS 5000 /* for one of them */
+#define PAGE_MS 5000 /* Timeout for reading one page. */
 
 static void end_watch(struct cluster *c)
 {
@@ -53,10 +52,10 @@ void copy_stop(struct cluster *c)
     end_watch(c);
 }
 
-/* ── the end of a copy ── */
+/* ── completing a resync ── */
 
-/* What it did not have. An etcd that was restored may lack what is registered all the same: its owner puts it again
- * (adopt.c). */
+/* Removes a key that the resync did not find. An instance that was lost in an etcd restore stays, because its owner
+ * will write it again (adopt.c). */
 static int sweep_key(struct cluster *c, struct key *k)
 {
     if (k->copy == c->copy.number || (k->is_lost && k->owner != NULL))
@@ -91,16 +90,16 @@ static void complete(struct cluster *c)
     cluster_log(c, LOG_LEVEL_INFO, "sync_completed", keys, "");
     audit_copied(c, c->copy.revision);
     values_sweep(c);
-    c->copy.is_wanted = c->copy.is_serializable = false; /* the next one is to be no older than this */
+    c->copy.is_wanted = c->copy.is_serializable = false; /* Later resyncs must not read stale data. */
     c->copy.revision = 0;
     c->counts.copies++;
-    c->look_ms = 0; /* is it all that there was? */
+    c->look_ms = 0; /* Check immediately whether the replica is up to date. */
     retry_reset(&c->copy.retry);
 }
 
-/* ── reading it ── */
+/* ── reading pages ── */
 
-/* The first page says which etcd this is. False: not the one that we know; it is asked again. */
+/* Starts a resync with its first page. Returns false if etcd needs a new epoch first; the resync then restarts. */
 static bool begin(struct cluster *c, const struct etcd_range_result *r)
 {
     struct resync *p = &c->copy;
@@ -117,8 +116,8 @@ static bool begin(struct cluster *c, const struct etcd_range_result *r)
     return true;
 }
 
-/* The next page begins with the smallest name behind this one: that has a zero more. Behind a name that is longer than
- * any of ours come all those that begin alike. */
+/* Sets the start of the next page to the successor of the key `last`, by appending a zero byte. If `last` is too long
+ * to be a rollcall key, skips the keys that share its truncated prefix. */
 static void next_after(struct resync *p, const struct etcd_kv *last)
 {
     bool is_long = last->key_len >= sizeof(p->next);
@@ -158,7 +157,7 @@ static void page_done(void *arg, int code, const char *why, const struct etcd_ra
         if (r->header.cluster == c->epoch.cluster && take(c, r) == 0)
             return;
     }
-    /* Without a majority whichever member answers will do, but only if we have nothing. */
+    /* etcd may have no quorum. During the initial load only, every other retry accepts a member's stale data. */
     p->is_serializable = code == ERR_UNAVAILABLE && c->counts.copies == 0 && !p->is_serializable;
     p->revision = 0;
     retry_later(c, &p->retry);
@@ -182,7 +181,7 @@ static void read_page(struct cluster *c)
     c->parts.etcd->vtable->range(c->parts.etcd, &r, PAGE_MS, page_done, c);
 }
 
-/* ── following it ── */
+/* ── watch ── */
 
 static void watch_ended(void *arg, int code, const char *why)
 {
@@ -211,7 +210,7 @@ static void watch(struct cluster *c)
     if (c->copy.watcher == NULL)
         retry_later(c, &c->copy.retry);
     else
-        cluster_wake(c); /* writes may have waited for it */
+        cluster_wake(c); /* Queued writes may be waiting for the watch. */
 }
 
 void copy_begin(struct cluster *c)

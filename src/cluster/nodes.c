@@ -1,11 +1,11 @@
-/* The nodes of the cluster: those that have a key, and those that are named as owners. The registry points to them, so
- * none is ever freed.
+/* Tracks the cluster's nodes: those with a node key and those named as instance owners. The registry holds pointers to
+ * them, so they are freed only with the cluster.
  *
- * A node that was restarted owns nothing, and the others keep what they took over. So whoever is asked for the lease of
- * a node that has many more than itself takes it over with that renewal, some each second, until they are about even.
+ * Renewals are proxied to the instance's owner. If the owner is unreachable or has no node key, the request fails at
+ * once, and the registry makes this node the owner before it acknowledges (rule 2).
  *
- * What can go wrong: the owner of an instance cannot be reached, or has no key any more. Then the registry is told so
- * at once, and makes this node the owner before it promises anything (rule 2). */
+ * A restarted node owns nothing, because the others keep what they adopted. To rebalance, a node takes over an instance
+ * on renewal if the owner has many more instances, at a limited rate, until the counts are roughly equal. */
 #include "cluster/private.h"
 
 #include <stdlib.h>
@@ -13,8 +13,8 @@
 
 #include "cluster/fields.h"
 
-#define PASS_MS 1000 /* for the answer of an owner: a client waits that long, and longer for nobody */
-#define DRAW_MS 20   /* between two instances that are taken over from a node that has many more */
+#define PASS_MS 1000 /* Timeout of a request proxied to the lease owner, during which the client waits. */
+#define DRAW_MS 20   /* Minimum interval between takeovers from an overloaded node. */
 
 struct node_value {
     const char *address, *token;
@@ -28,7 +28,7 @@ static const struct record_field rows[] = {
 };
 #define N_ROWS (sizeof(rows) / sizeof(rows[0]))
 
-/* ── who there is ── */
+/* ── node table ── */
 
 struct node *node_find(const struct cluster *c, const char *name)
 {
@@ -75,7 +75,7 @@ void nodes_free(struct cluster *c)
     map_fini(&c->nodes_by_name);
 }
 
-/* ── their keys ── */
+/* ── node keys ── */
 
 void node_write(const struct cluster *c, struct buf *out)
 {
@@ -141,7 +141,7 @@ int node_event(struct cluster *c, const char *name, const struct etcd_kv *kv, bo
     return rc;
 }
 
-/* ── asking an owner ── */
+/* ── proxying to the lease owner ── */
 
 static void answered(void *arg, int code, uint32_t lease_ms, const char *text)
 {
@@ -159,7 +159,8 @@ bool node_has_too_many(const struct cluster *c, const struct node *n)
     return n->n_keys > own + own / 2 + c->options.uneven;
 }
 
-/* Each is a write. They end when the shares are even, so that in steady state renewals write nothing. */
+/* Returns true if this node should take over an instance from `n` now. Each takeover is an etcd write; they stop once
+ * the load is balanced, so renewals write nothing in steady state. */
 static bool draws_from(struct cluster *c, const struct node *n)
 {
     bool takes_writes = c->counts.failing[0] == '\0' && session_fence(c) != 0;

@@ -1,31 +1,32 @@
-/* What the files of cluster/ share and nobody else sees.
+/* Internal state and functions of a cluster node.
  *
- * A turn: cluster_begin lets every part do what is due, and poll tells the registry. From these two all requests to
- * etcd are sent; its answers only change what they find, and wake the owner, so that there is another turn.
+ * In each event loop iteration, cluster_begin runs the due work of every component, and the store's poll delivers
+ * updates to the registry. These two send the etcd requests. Response callbacks only update the state and request
+ * another iteration.
  *
- *     session.c    a lease of etcd's and the node key on it. The revision at which we last wrote that is the fence
- *     mirror.c     all keys below our prefix at one revision, then a watch from the next one on
- *     events.c     what each change of a key means
- *     keys.c       the revision and the owner of each instance in etcd
- *     writes.c     ops are gathered into transactions that compare the fence, and decided by their events
- *     updates.c    what the registry is told, in order, and up to which revision it knows all
- *     freshness.c  as of when that is complete (freshness), and who waits for it (STORE_SYNC)
- *     nodes.c      who is there, and who is asked (STORE_PASS)
- *     adopt.c      instances whose owner is gone
- *     leader.c     what only one node may do
+ *     session.c    the etcd lease and node key; the revision of that key is the fence, which every write compares
+ *     replica.c    a full read of the prefix at one revision (resync), then a watch from the next revision
+ *     events.c     interprets each key change
+ *     keys.c       the revision and owner of each instance key
+ *     writes.c     batches writes into fenced transactions, whose outcome the watch determines
+ *     updates.c    delivers updates to the registry in order
+ *     freshness.c  the age of the replica, and STORE_SYNC
+ *     nodes.c      membership, and proxying to lease owners (STORE_PASS)
+ *     adopt.c      adopts the instances of dead nodes
+ *     leader.c     leader election and cluster-wide tasks
  *     epoch.c      public revisions
- *     audit.c      whether what we know is what etcd has
- *     members.c    how etcd's members are
- *     kv.c         what is kept beside the registry
+ *     audit.c      verifies the replica against etcd
+ *     members.c    the status of etcd members
+ *     kv.c         key-value state outside the registry
  *
- * The life of an op, `struct write`. Until it ends it is found by its path:
+ * States of a `struct write`, which is indexed by its path (SERVICE/ID) while it is pending:
  *
- *     gathered ──► in a batch ──► done         its event came with those of the batch
- *        ▲             │
- *        └── fenced ───┤                       the node key was written again, and the batch was not seen before
- *                      └───────► undecided     after WRITE_MS; failed if it is not on its way then
+ *     queued ──► in a batch ──► committed         its event arrived with those of the batch
+ *       ▲             │
+ *       └── fenced ───┤                           the node key was rewritten before the batch committed
+ *                     └───────► outcome unknown   after WRITE_MS; a write that is still queued fails instead
  *
- * A change of the same instance by somebody else ends it anywhere without a word: it overtakes the op. */
+ * In any state, a conflicting change to the same instance cancels the write without a result. */
 #ifndef CLUSTER_PRIVATE_H
 #define CLUSTER_PRIVATE_H
 
@@ -38,103 +39,103 @@
 #include "cluster/record.h"
 #include "registry/registry.h"
 
-#define WRITE_MS 4000 /* from submit: then a write has failed, or is undecided. Less than clients wait: 5 s */
-#define CALL_MS  2000 /* of most calls to etcd: less than a client waits */
-#define KEY_MAX  384  /* of any key of ours */
-#define LOOKS    8    /* linearizable reads on their way */
+#define WRITE_MS 4000 /* Timeout of a write, counted from submission. Shorter than the client timeout of 5 s. */
+#define CALL_MS  2000 /* Timeout of most etcd calls. Shorter than the client timeout. */
+#define KEY_MAX  384  /* Buffer size that fits any etcd key written by rollcall. */
+#define LOOKS    8    /* Maximum concurrent freshness reads. */
 
-/* When a call that failed is made again: later each time, and not with the others. */
+/* Retry state of a failed call: exponential backoff with jitter. */
 struct retry {
     uint64_t at_ms;
     uint32_t wait_ms;
 };
 
-/* Another node, or this one. Never freed before the cluster: the registry and its ops point to the owner. */
+/* A cluster node, possibly this one. Freed only with the cluster, because the registry holds pointers to `owner`. */
 struct node {
-    struct owner owner; /* first */
+    struct owner owner; /* Must be the first member. */
     struct map_node by_name;
-    struct list link; /* in cluster->nodes */
-    struct list keys; /* of its instances */
+    struct list link; /* In cluster->nodes. */
+    struct list keys; /* The struct key of each instance that the node owns. */
     uint64_t n_keys;
-    char *address, *token;   /* owned; of its key, NULL while there is none */
-    int64_t mod;             /* revision of its key; 0: there is none, so it is dead */
-    uint32_t copy;           /* number of the last copy that had the key */
-    uint64_t gone_ms;        /* when that was seen */
-    uint64_t took_ms;        /* when it last took over an instance of a node that was gone */
-    uint64_t round_ms, left; /* adopt.c: the next look at its instances, and how many are left of this one */
+    char *address, *token;   /* Owned copies of the values in the node key, or NULL if there is no key. */
+    int64_t mod;             /* Revision of the node key, or 0 if there is none (the node is dead). */
+    uint32_t copy;           /* Resync generation in which the node key was last seen. */
+    uint64_t gone_ms;        /* When the node key was found to be missing. */
+    uint64_t took_ms;        /* When the node last adopted an instance from a dead node. */
+    uint64_t round_ms, left; /* Adoption scan of its keys: next start time; keys left in the current scan. */
     char name[];
 };
 
-/* A key below instances/. */
+/* An etcd key below instances/. */
 struct key {
-    struct map_node node; /* in cluster->keys, by path */
-    struct list link;     /* in owner->keys, cluster->held, or alone */
-    struct node *owner;   /* NULL: it is no instance, but a held id or a wrong value */
-    int64_t mod;          /* revision of its last change */
-    uint64_t until_ms;    /* of a held id, wall clock */
-    uint32_t copy;        /* number of the last copy that had it */
-    bool is_former;       /* this node's name owns it, but it was told before the node key was ours */
-    bool is_imported;     /* as another node has written it: nobody renews it, and no connection is tied to it */
-    bool is_lost;         /* the etcd that replaced the former one does not have it */
-    uint8_t place;        /* in that revision, as the registry was told; a copy does not say it */
+    struct map_node node; /* In cluster->keys, by path. */
+    struct list link;     /* In owner->keys, in cluster->unowned, or unlinked. */
+    struct node *owner;   /* NULL if the key holds a re-registration block or an invalid value. */
+    int64_t mod;          /* etcd revision of the last modification. */
+    uint64_t until_ms;    /* Expiry of a re-registration block on the wall clock, otherwise 0. */
+    uint32_t copy;        /* Resync generation in which the key was last seen. */
+    bool is_former;       /* Owned under this node's name, but delivered before this process held the node key. */
+    bool is_imported;     /* Another node wrote it as an imported instance, which has no renewals or client session. */
+    bool is_lost;         /* Missing from etcd after etcd was replaced or restored. */
+    uint8_t place;        /* Position within its transaction. Saved because a resync cannot recover it. */
     char path[];
 };
 
-/* One piece of news. */
+/* An update that is queued for the registry, or a request that will produce one. */
 struct item {
     struct list link;
-    struct cluster *cluster; /* of a question to another node */
-    char *text;              /* owned: names, or what that node said; NULL: none */
-    char *why;               /* owned, of the record */
-    int64_t revision;        /* of the event that it tells of; 0: none */
-    uint64_t deadline_ms;    /* of a write or a sync */
+    struct cluster *cluster; /* Set only for requests proxied to another node. */
+    char *text;              /* Owned storage for the record's names or a peer's error message, or NULL. */
+    char *why;               /* Owned storage for the record's health check failure message. */
+    int64_t revision;        /* etcd revision of the event behind this update, or 0 if there is none. */
+    uint64_t deadline_ms;    /* When a write or STORE_SYNC request times out. */
     struct store_news news;
-    struct store_record record; /* with a reference to its description */
+    struct store_record record; /* Holds a reference to its instance spec. */
 };
 
 struct write {
-    struct item item;         /* first */
-    struct map_node node;     /* in cluster->writes, by path, while it is on its way */
-    struct batch *batch;      /* NULL: gathered, or refused */
-    uint64_t base;            /* as the registry knows it */
-    int64_t compared;         /* what etcd was told of it */
-    struct node *owner;       /* NULL: none */
-    uint64_t until_ms;        /* of a held id */
-    uint8_t reason;           /* of a delete */
-    const char *path, *value; /* value NULL: the key goes */
+    struct item item;         /* Must be the first member. */
+    struct map_node node;     /* In cluster->writes, by path, while the write is pending. */
+    struct batch *batch;      /* The transaction that carries the write, or NULL while it is queued. */
+    uint64_t base;            /* Public revision of the instance on which the registry based the write. */
+    int64_t compared;         /* etcd revision that the transaction requires the key to have. */
+    struct node *owner;       /* Owner to write, or NULL for a delete. */
+    uint64_t until_ms;        /* Expiry of a re-registration block on the wall clock, otherwise 0. */
+    uint8_t reason;           /* Reason for a delete (enum change_kind), otherwise 0. */
+    const char *path, *value; /* A NULL value deletes the key. */
     size_t key_len, value_len;
-    char key[]; /* its end is the path; then the value */
+    char key[]; /* The full key, which ends with `path`, followed by the value. */
 };
 
-/* A transaction on its way. */
+/* An in-flight etcd transaction with one or more writes. */
 struct batch {
     struct cluster *cluster;
-    struct list link; /* in cluster->batches until it is decided, then in cluster->unanswered */
+    struct list link; /* In cluster->batches until its outcome is resolved, then in cluster->resolved. */
     struct list writes;
     uint64_t number;
     int64_t fence;
     uint8_t reason;
-    bool is_decided, is_answered; /* freed when both */
+    bool is_decided, is_answered; /* The batch is freed when both are true. */
 };
 
-/* What the key `last` says: who wrote last, and which epoch that node knew. */
+/* Value of the etcd key `last`, which identifies the writer of the latest instance transaction. */
 struct last {
     const char *node;
     uint64_t incarnation;
-    uint64_t batch;  /* its number; 0: not one of ours */
-    uint64_t reason; /* enum change_kind, of the instances that went */
-    uint64_t epoch;  /* offset; 0: it does not say */
+    uint64_t batch;  /* Batch number, or 0 if another process wrote the transaction. */
+    uint64_t reason; /* Reason for the transaction's deletes (enum change_kind). */
+    uint64_t epoch;  /* The writer's public revision offset, or 0 if not given. */
 };
 
-/* A linearizable read of `last`. */
+/* A linearizable read of the key `last`, which establishes how fresh the replica is. */
 struct look {
     struct cluster *cluster;
     bool is_used, is_answered;
-    uint32_t copy; /* number of copies when it was sent: of another etcd it means nothing */
+    uint32_t copy; /* Resync generation at send time. A later resync invalidates the result. */
     uint64_t sent_ms, answered_ms;
-    int64_t received, last; /* as they were when it was sent */
-    int64_t revision;       /* the registry's last change then */
-    struct list syncs;      /* items */
+    int64_t received, last; /* Values of cluster->received and cluster->last at send time. */
+    int64_t revision;       /* The result: etcd revision of the latest instance change. */
+    struct list syncs;      /* STORE_SYNC requests (struct item) that wait for this read. */
 };
 
 struct epoch {
@@ -142,46 +143,46 @@ struct epoch {
 };
 
 struct etcd_session {
-    int64_t lease;               /* 0: none */
-    int64_t key;                 /* revision of the node key as last heard of; 0: there is none */
-    int64_t heard;               /* revision of its last event */
-    int64_t fence;               /* the same as the events have it; 0: not ours */
-    bool is_taken;               /* the key is ours, as far as is known */
-    bool was_taken, has_failed;  /* ever */
-    bool is_asking, is_renewing; /* calls on their way */
+    int64_t lease;               /* etcd lease ID, or 0 if there is no session. */
+    int64_t key;                 /* Latest known revision of the node key, or 0 if it does not exist. */
+    int64_t heard;               /* Revision of the latest event for the node key. */
+    int64_t fence;               /* Node key revision that writes compare, from its event; 0 if not held. */
+    bool is_taken;               /* This process holds the node key, as far as it knows. */
+    bool was_taken, has_failed;  /* The node key was held at least once; an attempt failed at least once. */
+    bool is_asking, is_renewing; /* A grant or node key write is in flight; a keepalive is in flight. */
     uint64_t renew_ms;
     struct retry retry;
 };
 
 struct resync {
-    bool is_wanted; /* what is known is not what etcd has, or nothing is */
+    bool is_wanted; /* The replica is not loaded yet or may differ from etcd. */
     bool is_asking, is_serializable;
-    bool is_own;        /* the node key was ours when it began */
-    uint32_t number;    /* how many were begun */
-    int64_t revision;   /* of the one that is being read; 0: none */
-    char next[KEY_MAX]; /* where its next page begins */
+    bool is_own;        /* This process had acquired the node key when the latest resync began. */
+    uint32_t number;    /* Number of resyncs started. */
+    int64_t revision;   /* etcd revision of the resync in progress, or 0 if there is none. */
+    char next[KEY_MAX]; /* First key of the next page. */
     size_t next_len;
     struct etcd_watcher *watcher;
-    uint64_t heard_ms; /* of the watch */
+    uint64_t heard_ms; /* When the watch started or last delivered events. */
     struct retry retry;
 };
 
 struct leader {
-    struct node *node; /* NULL: none */
+    struct node *node; /* The leader, or NULL if there is none. */
     int64_t lease, mod;
     bool is_asking;
-    uint64_t mark_ms; /* compaction: what was the newest revision then is dropped compact_ms later */
+    uint64_t mark_ms; /* Time of the next compaction, which discards the history before `compact_to`. */
     int64_t mark, compacted;
     uint64_t sweep_ms;
     struct retry retry;
 };
 
 struct audit {
-    bool is_asking, is_doubtful; /* doubtful: keys went while it was on its way */
+    bool is_asking, is_doubtful; /* has_deletes: keys were deleted while the request was in flight. */
     bool are_nodes_next, has_node_changed;
     uint32_t copy;
-    int64_t from, at; /* revisions */
-    uint64_t n_keys;  /* at `at` */
+    int64_t from, at; /* The audit covers the etcd revisions after `from`, up to `at`. */
+    uint64_t n_keys;  /* Number of instance keys in the replica at revision `at`. */
     uint64_t due_ms;
 };
 
@@ -194,50 +195,50 @@ struct members {
 };
 
 struct values {
-    struct kept known;            /* as etcd has them */
-    struct kept unsaved, sending; /* set here */
+    struct kept known;            /* Replica of the values in etcd. */
+    struct kept unsaved, sending; /* Local changes that are queued, and those in flight. */
     bool is_asking;
-    int64_t fence, doubted; /* of what is on its way; that of a transaction whose outcome nobody knows */
+    int64_t fence, doubted; /* Fences of the in-flight transaction and of the last unconfirmed one. */
     struct retry retry;
 };
 
 struct cluster {
-    const struct store_vtable *vtable; /* first */
+    const struct store_vtable *vtable; /* Must be the first member. */
     struct cluster_options options;
-    char *texts; /* owned: those of the options */
+    char *texts; /* Owned storage for the strings in `options`. */
     struct cluster_parts parts;
     size_t prefix_len;
     struct rng rng;
     char token[PEER_TOKEN_MAX];
-    uint64_t incarnation; /* of this process: a later one of the same name has a greater one */
+    uint64_t incarnation; /* Identifies this process. A later process with the same node name has a higher one. */
     uint64_t now_ms, wall_ms, wall_us, next_ms;
     struct node *self;
 
     struct map nodes_by_name, keys, writes;
     struct list nodes, held;
-    uint64_t n_lost;             /* of keys */
-    uint64_t draw_ms;            /* when to look again for imported ones of theirs */
-    uint64_t drawn_ms;           /* when it last took an instance over from a node that has many more */
-    uint64_t lost_ms, forget_ms; /* until when their owners may put them again; when those of others are given up */
-    uint64_t full_ms;            /* when etcd refused a write for lack of space; 0: it has some */
+    uint64_t n_lost;             /* Number of keys with is_lost set. */
+    uint64_t draw_ms;            /* When to next scan overloaded nodes for an imported instance to take over. */
+    uint64_t drawn_ms;           /* When a renewal last took over an instance from an overloaded node. */
+    uint64_t lost_ms, forget_ms; /* For keys lost in an etcd restore: when they may be adopted, and removed. */
+    uint64_t full_ms;            /* When etcd last rejected a write for lack of space, or 0 if it has space. */
     struct list gathered, batches;
-    struct list ghosts;     /* writes that were overtaken on their way, and may be done all the same; see writes.c */
-    struct list unanswered; /* batches that are decided */
-    struct list asked;      /* items: questions to other nodes */
+    struct list ghosts;     /* In-flight creates that lost a conflict but may still commit; see writes.c. */
+    struct list unanswered; /* Resolved batches that still await etcd's response. */
+    struct list asked;      /* Requests (struct item) that await another node's reply. */
     size_t n_batches;
     uint64_t last_batch;
-    struct list answers, events; /* items: told first; told in order */
-    struct item *telling;        /* by the last poll */
-    int64_t received;            /* all events up to this revision are in `events`, or told */
-    int64_t last;                /* revision of the key of that name */
+    struct list answers, events; /* Updates for the registry: results go first, then events in revision order. */
+    struct item *telling;        /* The update that the last poll returned. */
+    int64_t received;            /* All events up to this etcd revision are in `events` or delivered. */
+    int64_t last;                /* etcd revision of the key `last` in the replica. */
     struct epoch epoch;
 
-    struct list syncs; /* that no look has taken */
+    struct list syncs; /* STORE_SYNC requests that are not yet assigned to a read. */
     struct look looks[LOOKS];
-    uint64_t look_ms;  /* when the next is due */
-    uint64_t fresh_ms; /* the registry knows all that was there then; 0: it never did */
+    uint64_t look_ms;  /* When the next periodic freshness read is due. */
+    uint64_t fresh_ms; /* Time as of which the registry is known to be complete, or 0 if never. */
     bool is_paused, is_pause_told, is_ready;
-    bool was_trusted; /* in this turn, if only at its beginning */
+    bool was_trusted; /* The node was unpaused at some point in this event loop iteration. */
 
     struct etcd_session session;
     struct resync copy;
@@ -246,162 +247,183 @@ struct cluster {
     struct members members;
     struct values values;
     struct record_reader reader;
-    struct buf value; /* being written; has room for FIELDS_SHORT_MAX from the beginning */
+    struct buf value; /* Scratch buffer for the etcd value that is being formatted. */
     bool is_superseded, is_left;
-    bool is_revoking;     /* etcd is told that it has left */
-    void (*left)(void *); /* called when etcd has heard it, or at left_ms; NULL: it was */
+    bool is_revoking;     /* The request to revoke the session has been sent. */
+    void (*left)(void *); /* Called after the revocation or at leave_ms, then set to NULL. */
     void *left_arg;
     uint64_t left_ms;
-    int64_t newest; /* revision of etcd's, and of `last`, that any answer had */
+    int64_t newest; /* etcd's revision in the latest freshness read; newest_last is that of the key `last`. */
     int64_t newest_last;
-    bool is_failing_told; /* that etcd does not answer is in the log, since then */
+    bool is_failing_told; /* The current etcd failure has been logged, at error_logged_ms. */
     uint64_t failing_told_ms;
-    struct cluster_status counts; /* those that only grow, and `failing` */
+    struct cluster_status counts; /* Only the counters and `error` are maintained here. */
 };
 
 /* ── cluster.c ── */
+/* Logs an event through the log callback, if there is one. */
 void cluster_log(struct cluster *c, enum log_level level, const char *event, const char *what, const char *why);
-/* Another turn is needed. */
+/* Requests another event loop iteration. */
 void cluster_wake(struct cluster *c);
-/* Is it time? If not, cluster_begin is called again when it is. Only from within that. */
+/* Returns true if `at_ms` has been reached; otherwise schedules a wakeup for it. Use only within cluster_begin. */
 static inline bool is_due(struct cluster *c, uint64_t at_ms)
 {
     if (at_ms > c->now_ms && at_ms < c->next_ms)
         c->next_ms = at_ms;
     return at_ms <= c->now_ms;
 }
-/* Calls cluster_begin again then. */
+/* Returns the time `ms` from now, and schedules a call of cluster_begin for that time. */
 static inline uint64_t due_in(struct cluster *c, uint64_t ms)
 {
     c->next_ms = c->now_ms + ms < c->next_ms ? c->now_ms + ms : c->next_ms;
     return c->now_ms + ms;
 }
-/* Half as much as `ms` up to half more. */
+/* Returns a random duration between 0.5 and 1.5 times `ms`. */
 uint64_t jitter(struct cluster *c, uint64_t ms);
+/* Doubles the backoff and schedules the next attempt. retry_reset allows an immediate attempt. */
 void retry_later(struct cluster *c, struct retry *r);
 static inline void retry_reset(struct retry *r)
 {
     *r = (struct retry){0};
 }
-/* What a call to etcd came to: `code` as it is given to `done`. Returns code == 0. */
+/* Records the result of an etcd call for the status and the log. Returns true if `code` is 0. */
 bool etcd_answered(struct cluster *c, int code, const char *why);
-/* It took a write, or says so. */
+/* Clears the out-of-space state after etcd has accepted a write or reported no alarm. */
 void etcd_has_space(struct cluster *c);
-/* By which nodes, keys and writes are found. */
+/* Hashes a name for the maps of nodes, keys and writes. */
 uint64_t cluster_hash(const struct cluster *c, const char *name);
-/* The entry of `m` with that name, which each has `name_at` bytes behind its map_node. NULL: there is none. */
+/* Finds an entry of `m` by name, or returns NULL. `name_at` is the offset of an entry's name from its map_node. */
 struct map_node *find_named(const struct cluster *c, const struct map *m, const char *name, size_t name_at);
-/* "PREFIX name path" without blanks. Returns its length. */
+/* Builds an etcd key by concatenating the cluster prefix, `name` and `path`. Returns its length. */
 size_t key_name(const struct cluster *c, const char *name, const char *path, char out[KEY_MAX]);
 
 /* ── updates.c ── */
+/* Allocates an update for the request identified by `ticket`. Returns NULL if out of memory. */
 struct item *item_new(enum store_news_kind kind, uint64_t ticket);
-void item_free(struct item *i); /* also a write; NULL is allowed */
-/* It will be told before all that is in `events`. */
+void item_free(struct item *i); /* Unlinks and frees an item, or the write that embeds it. Accepts NULL. */
+/* Sets the item's result and queues it for the registry, ahead of all watch events. Borrows `text`. */
 void item_answer(struct cluster *c, struct item *i, enum store_news_kind kind, int code, const char *text);
-/* The registry knows all changes up to this revision. */
+/* Returns the etcd revision up to which the registry has received all changes. */
 int64_t news_told(const struct cluster *c);
-/* An event: what there is of an instance now. Names NULL: as in the path. Takes a reference to the description.
- * ERR_NOMEM. */
+/* Queues the current state of an instance for the registry, and takes a reference to its spec. If the names in `r` are
+ * NULL, they are taken from `path`. Returns 0 or ERR_NOMEM. */
 int news_copied(struct cluster *c, const char *path, const struct store_record *r, int64_t revision,
                 size_t place) MUST_CHECK;
+/* Queues an update that makes the registry take ownership of the instance. Returns 0 or ERR_NOMEM. */
 int news_orphaned(struct cluster *c, const char *path) MUST_CHECK;
+/* Implements store_vtable.poll. Returns at most one update, which is valid until the next call. */
 size_t news_poll(struct store *s, struct store_news *out, size_t cap);
 
 /* ── writes.c ── */
+/* writes_submit encodes and queues a write (0 or ERR_NOMEM). writes_send sends the queue in batches, and writes_begin
+ * handles timeouts. */
 int writes_submit(struct cluster *c, const struct store_op *op) MUST_CHECK;
 void writes_send(struct cluster *c);
 void writes_begin(struct cluster *c);
-struct write *write_find(const struct cluster *c, const char *path); /* on its way; NULL: none */
-bool writes_haunt(const struct cluster *c);                          /* there are ghosts */
-/* The registry is told what there is instead: there will be no other news of the op. */
+struct write *write_find(const struct cluster *c, const char *path); /* Returns the pending write, or NULL. */
+bool writes_haunt(const struct cluster *c);                          /* True if an abandoned create may still commit. */
+/* Cancels a write that lost a conflict. The registry receives the conflicting change instead of a result. */
 void write_overtaken(struct cluster *c, struct write *w);
-/* Done at this revision; the caller has it from the events of its batch. */
+/* Completes a write whose watch event arrived at etcd revision `revision`. */
 void write_done(struct cluster *c, struct write *w, int64_t revision, size_t place);
-void last_read(const struct cluster *c, const struct etcd_kv *kv, struct last *out); /* without `node` */
-/* The events of this batch have come. Its ops that are not done were refused. */
+/* Parses the value of the key `last`. Leaves out->node NULL. */
+void last_read(const struct cluster *c, const struct etcd_kv *kv, struct last *out);
+/* Called after the watch events of batch `number`. Its remaining writes have failed their comparison. */
 void batch_decided(struct cluster *c, uint64_t number);
-/* The node key has changed: what was sent before and has not been seen will never be done. It is sent again. */
+/* Requeues all in-flight writes after the node key has changed, because their transactions can no longer commit. */
 void writes_fenced(struct cluster *c);
-/* Events may be missed from now on: what was sent is undecided. */
+/* Reports the outcome of all in-flight writes as unknown, because their watch events may be missed. */
 void writes_give_up(struct cluster *c);
 void writes_free(struct cluster *c);
 
 /* ── keys.c ── */
+/* Returns the key for `path` (SERVICE/ID), or NULL. */
 struct key *key_find(const struct cluster *c, const char *path);
-/* Finds or makes it. NULL: no memory. */
+/* Finds or creates the key. Returns NULL if out of memory. */
 struct key *key_make(struct cluster *c, const char *path);
-/* It was written. `owner` NULL: it is no instance. */
+/* Records a write of the key. `owner` is NULL if the value is not an instance. */
 void key_put(struct cluster *c, struct key *k, struct node *owner, uint64_t until_ms, int64_t revision);
-void key_free(struct cluster *c, struct key *k); /* NULL is allowed */
+void key_free(struct cluster *c, struct key *k); /* Removes and frees the key. Accepts NULL. */
 void keys_free(struct cluster *c);
 
 /* ── events.c ── */
-/* One key of the copy. ERR_NOMEM. */
+/* Applies one key that a resync has read. Returns 0 or ERR_NOMEM. */
 int event_copied(struct cluster *c, const struct etcd_kv *kv) MUST_CHECK;
+/* Watch callback that applies the events. `arg` is the cluster. */
 void events_received(void *arg, const struct etcd_header *header, const struct etcd_event *events, size_t n);
 
-/* ── mirror.c ── */
+/* ── replica.c ── */
+/* replica_begin reads the next page or starts the watch. replica_resync pauses the node and schedules a full reload. */
 void copy_begin(struct cluster *c);
 void copy_want(struct cluster *c, const char *why);
-bool copy_is_followed(const struct cluster *c); /* there is one, and a watch that tells of all changes since */
+bool copy_is_followed(const struct cluster *c); /* True if the replica is loaded and its watch is running. */
 void copy_watch_again(struct cluster *c);
-void copy_stop(struct cluster *c); /* the watch */
+void copy_stop(struct cluster *c); /* Cancels the watch. */
 
 /* ── freshness.c ── */
+/* view_sync queues a STORE_SYNC request (0 or ERR_NOMEM). view_begin sends due reads and pauses a stale node. */
 int view_sync(struct cluster *c, const struct store_op *op) MUST_CHECK;
 void view_begin(struct cluster *c);
-void view_follow(struct cluster *c); /* more was told */
+void view_follow(struct cluster *c); /* Re-evaluates freshness after the registry has received updates. */
+/* Returns true if this process is a cluster member and its replica is younger than max_staleness_ms. */
 bool view_is_fresh(const struct cluster *c);
 
 /* ── epoch.c ── */
-#define PLACES 128 /* public revisions for each of etcd's */
+#define PLACES 128 /* Number of public revisions per etcd revision. */
+/* Convert between etcd revisions and the public revisions that clients see. */
 uint64_t epoch_public(const struct cluster *c, int64_t revision, size_t place);
-int64_t epoch_revision(const struct cluster *c, uint64_t public); /* 0: of an earlier epoch, or of nothing */
-uint64_t epoch_offset(const struct etcd_kv *kv);                  /* of a value of that key */
-const struct etcd_kv *epoch_find(const struct cluster *c,
-                                 const struct etcd_range_result *r); /* that key; NULL: it is not there */
-/* A copy begins: with the etcd that we know, or another one whose offset is above all that was told. False: it must be
- * raised. */
+int64_t epoch_revision(const struct cluster *c, uint64_t public); /* Returns 0 for 0 or an earlier epoch. */
+uint64_t epoch_offset(const struct etcd_kv *kv); /* Parses the key `epoch`; returns 0 if it is invalid. */
+/* Returns the key `epoch` from a range result, or NULL if it is absent. */
+const struct etcd_kv *epoch_find(const struct cluster *c, const struct etcd_range_result *r);
+/* Accepts the epoch key `kv` at the start of a resync if etcd is unchanged, or if its offset exceeds all revisions
+ * issued so far. Otherwise returns false, and the caller must write a higher offset with epoch_raise. */
 bool epoch_enter(struct cluster *c, const struct etcd_header *header, const struct etcd_kv *kv);
 void epoch_raise(struct cluster *c, const struct etcd_header *header, const struct etcd_kv *kv);
 
 /* ── session.c ── */
+/* Opens or renews the session and writes the node key, as needed. */
 void session_begin(struct cluster *c);
-void session_doubt(struct cluster *c,
-                   int64_t fence);              /* it may hold no more, or what compared it is on its way for ever */
-int64_t session_fence(const struct cluster *c); /* 0: nothing can be written now */
-void session_forget(struct cluster *c);         /* what was known of the node key: etcd was replaced */
+/* Schedules a rewrite of the node key, because `fence` may be outdated or a write that compares it may commit late. */
+void session_doubt(struct cluster *c, int64_t fence);
+/* Returns the node key revision that writes must compare, or 0 if the node cannot write now. */
+int64_t session_fence(const struct cluster *c);
+void session_forget(struct cluster *c); /* Resets the node key state after etcd was replaced. */
 void session_event(struct cluster *c, const struct etcd_kv *kv, uint64_t incarnation,
-                   bool is_delete); /* of our node key */
+                   bool is_delete); /* Handles an event for this node's own node key. */
 
 /* ── nodes.c ── */
-struct node *node_make(struct cluster *c, const char *name); /* finds or makes it. NULL: no memory */
+struct node *node_make(struct cluster *c, const char *name); /* Finds or creates a node; NULL if out of memory. */
 struct node *node_find(const struct cluster *c, const char *name);
+/* Applies an event for the key nodes/NAME. Returns 0 or ERR_NOMEM. */
 int node_event(struct cluster *c, const char *name, const struct etcd_kv *kv, bool is_delete) MUST_CHECK;
-uint64_t node_incarnation(const struct etcd_kv *kv);       /* 0: it is no node key */
-void node_write(const struct cluster *c, struct buf *out); /* the value of our own key */
-/* Has it so many more than this one that some should come here? */
+uint64_t node_incarnation(const struct etcd_kv *kv);       /* Returns 0 if `kv` is not a valid node key. */
+void node_write(const struct cluster *c, struct buf *out); /* Appends the value of this node's key to `out`. */
+/* Returns true if `n` owns so many more instances than this node that this node should take some over. */
 bool node_has_too_many(const struct cluster *c, const struct node *n);
+/* Proxies a renewal or check report to the lease owner. The result arrives as an update. Returns 0 or ERR_NOMEM. */
 int nodes_pass(struct cluster *c, const struct store_op *op) MUST_CHECK;
 void nodes_free(struct cluster *c);
 
-/* ── the others ── */
+/* ── adopt.c, leader.c, audit.c, members.c ── */
+/* Each _begin function runs a component's due work. leader_event applies the key `leader` (0 or ERR_NOMEM). */
 void adopt_begin(struct cluster *c);
 void leader_begin(struct cluster *c);
 int leader_event(struct cluster *c, const struct etcd_kv *kv, bool is_delete) MUST_CHECK;
 void audit_begin(struct cluster *c);
-void audit_copied(struct cluster *c, int64_t revision); /* all is known up to it */
+void audit_copied(struct cluster *c, int64_t revision); /* Records a completed resync at `revision`. */
 void members_begin(struct cluster *c);
 
 /* ── kv.c ── */
-int values_init(struct cluster *c) MUST_CHECK; /* ERR_NOMEM: only values_free may follow */
+int values_init(struct cluster *c) MUST_CHECK; /* After ERR_NOMEM, only cluster_kv_free may be called. */
 void values_free(struct cluster *c);
+/* Implement store_vtable.kv_put and kv_load. Leader-only keys fail with ERR_UNAVAILABLE if another node leads. */
 int values_keep(struct store *s, const char *key, const void *value, size_t len);
 int values_kept(struct store *s, kept_visit *each, void *arg, struct err *e);
 void values_begin(struct cluster *c);
-void values_led(struct cluster *c); /* there is another leader, or none */
+void values_led(struct cluster *c); /* Drops unsaved leader-only values if another node leads. */
+/* Applies an event for kept/KEY. Returns 0 or ERR_NOMEM. */
 int values_event(struct cluster *c, const char *key, const struct etcd_kv *kv, bool is_delete) MUST_CHECK;
-void values_sweep(struct cluster *c); /* a copy is complete */
+void values_sweep(struct cluster *c); /* Removes the values that a completed resync did not find. */
 
 #endif

@@ -1,7 +1,6 @@
-/* The value of an instance's key. It is written by one version of this program and read by others, and people may put
- * keys there by hand: so it is text, what is not known is skipped, and nothing is believed.
- *
- * What can go wrong: any part may be wrong, too long, or of another key. The text of the error says which. */
+/* Formats and parses the etcd value of an instance. Different versions of rollcall share these values, and operators
+ * may edit them by hand. The format is therefore text, unknown fields are skipped, and every field is validated. The
+ * error message names the field that is invalid, too long or inconsistent with the key. */
 #include "cluster/record.h"
 
 #include <stdio.h>
@@ -10,9 +9,10 @@
 #include "cluster/fields.h"
 #include "registry/registry.h"
 
-#define VALUE_MAX (256 * 1024) /* more than the greatest limits of the configuration can make */
+#define VALUE_MAX (256 * 1024) /* Larger than any value that the highest configurable limits allow. */
 
-/* Those of the configuration, at their greatest: another node has acknowledged what it says. */
+/* The highest configurable limits. Local limits do not apply, because another node has already accepted the
+ * instance. */
 static const struct description_limits limits = {
     .tags = 256, .meta = 1024, .ports = 256, .checks = 64, .meta_bytes = 60 * 1024};
 
@@ -92,7 +92,7 @@ void record_write(const struct store_op *op, const char *owner, uint64_t wall_ms
     h.is_draining = op->is_draining;
     h.has_passed = op->has_passed;
     h.in.address = description_address(d, address);
-    h.in.port = number_unless(d->port, -1, port); /* 0 is said, too: a value without a port is none of ours */
+    h.in.port = number_unless(d->port, -1, port); /* Always written, even 0, because the parser requires it. */
     h.in.weight = number_unless(d->weight, 1, weight);
     h.in.priority = number_unless(d->priority, 0, priority);
     h.lease_ms = d->lease_ms;

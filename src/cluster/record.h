@@ -1,18 +1,18 @@
-/* What the key of an instance says, as text:
+/* The text format of an instance's value in etcd:
  *
- *     owner node-a            the node that keeps its lease and runs its checks
+ *     owner node-a            the node that tracks the lease and runs the checks
  *     state critical
- *     why http://:8080/healthz: connection refused     what its checks have said, while they keep it out of the answers
- *     service user_service    as shown; the key has the folded names
+ *     why http://:8080/healthz: connection refused     check output, while the checks exclude it from DNS
+ *     service user_service    original spelling; the key contains the folded names
  *     id 10-0-0-5-8080
  *     address 10.0.0.5
  *     port 8080
- *     weight 5                1 if it is not there; priority: 0; lease_ms: permanent; draining, passed: no
+ *     weight 5                defaults: weight 1, priority 0, no lease (permanent), draining 0, passed 0
  *     lease_ms 30000
- *                             an empty line, then registry/description_text.h
+ *                             an empty line, then the attributes as in registry/description_text.h
  *     tag blue
  *
- * An id that DEREGISTER ... HOLD keeps has neither owner nor address, but `held_until_ms`, wall clock. */
+ * A re-registration block (DEREGISTER ... HOLD) has no owner or address, but `held_until_ms` on the wall clock. */
 #ifndef CLUSTER_RECORD_H
 #define CLUSTER_RECORD_H
 
@@ -26,35 +26,35 @@
 #include "registry/store.h"
 
 #define NODE_NAME_MAX   63
-#define RECORD_PATH_MAX (SERVICE_NAME_MAX + 1 + INSTANCE_ID_MAX + 1) /* with its NUL */
+#define RECORD_PATH_MAX (SERVICE_NAME_MAX + 1 + INSTANCE_ID_MAX + 1) /* Includes the NUL. */
 
 struct record {
-    const char *owner; /* NULL: a held id */
+    const char *owner; /* Name of the owner node, or NULL for a re-registration block. */
     const char *service, *id;
-    struct description *desc; /* a reference of the caller's; NULL: a held id */
+    struct description *desc; /* The caller owns this reference. NULL for a re-registration block. */
     uint8_t state;            /* enum instance_state */
-    const char *why;          /* any text; NULL: unknown */
+    const char *why;          /* Untrusted message of the failing health check, or NULL if unknown. */
     bool is_draining, has_passed;
     uint64_t held_until_ms;
 };
 
-/* Where a value is taken apart, one after the other: zero it, and give it back by fini. */
+/* Reusable buffers for record_read. Initialise to zero, and release with record_reader_fini. */
 struct record_reader {
     struct buf text;
     struct description_text parts;
 };
 
-/* "service/id", folded. Returns its length. */
+/* Writes "service/id" with case-folded names to `out`. Returns its length. */
 size_t record_path(const char *service, const char *id, char out[RECORD_PATH_MAX]);
-/* Is it what record_path makes of a service's name and an id? */
+/* Returns true if `path` is what record_path produces for a valid service name and instance ID. */
 bool record_path_is_good(const char *path);
-/* Letters, digits, '.', '-' and '_', 1 to NODE_NAME_MAX of them. */
+/* Returns true if `name` consists of 1 to NODE_NAME_MAX letters, digits, '.', '-' and '_'. */
 bool node_name_is_good(const char *name);
 
-/* Appends the value that `op` writes, a put or a delete with a hold. `wall_ms`: now. */
+/* Appends the etcd value for `op`: a put, or a delete that blocks re-registration. `wall_ms` is the current time. */
 void record_write(const struct store_op *op, const char *owner, uint64_t wall_ms, struct buf *out);
-/* Foreign bytes: everything is validated, also that the value belongs to `path`. Valid until the next call. ERR_FORMAT,
- * ERR_BADARG, ERR_LIMIT: it is wrong; ERR_NOMEM. */
+/* Parses and validates an untrusted value, whose names must match `path`. The strings in `out` are valid until the next
+ * call. Returns 0, ERR_NOMEM, or ERR_FORMAT, ERR_BADARG or ERR_LIMIT for an invalid value. */
 int record_read(struct record_reader *r, const char *path, const char *value, size_t len, struct record *out,
                 struct err *e) MUST_CHECK;
 void record_reader_fini(struct record_reader *r);

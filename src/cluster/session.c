@@ -1,17 +1,15 @@
-/* The session: a lease of etcd's, renewed each third of its time, and on it the key nodes/NODE, by which the others
- * know that this process lives (rules 5 and 8).
+/* The node's session: an etcd lease, renewed at a third of its TTL, with the key nodes/NODE attached. The key shows
+ * other nodes that this process is alive (rules 5 and 8).
  *
- * The revision at which this process last wrote that key is the fence: each of its writes compares it. So writes fail
- * for ever once the session is over, once a later process of the same name has taken the key, and once we have written
- * the key again ourselves: which is what we do when nobody can say what became of a transaction.
+ * The revision at which this process last wrote the key is the fence, which each of its writes compares. A delayed
+ * write can therefore never commit after the session has expired, a newer process has taken the key, or this process
+ * has rewritten the key. The node rewrites it on purpose when the outcome of a transaction is unknown.
  *
- * The happy path: grant, put the key over whatever is there, renew. What can go wrong: the key is gone (it took etcd
- * too long to hear of us): a new session. Somebody else has it: if that process began later, this one must end; an
- * older one is replaced. */
+ * The node obtains a lease, overwrites any existing key and keeps renewing. If the key expires, it opens a new session.
+ * If another process holds the key, the newer process wins and the older one must exit. */
 #include "cluster/private.h"
 
-/* A time with something random behind it. That of the start makes a later process have a greater one, and no two are
- * equal. */
+/* Returns a unique process identity: the start time `ms` followed by random bits, so later processes compare higher. */
 static uint64_t new_incarnation(struct cluster *c, uint64_t ms)
 {
     return ms << 20 | rng_below(&c->rng, 1 << 20);
@@ -41,14 +39,15 @@ void session_forget(struct cluster *c)
     c->values.doubted = 0;
 }
 
-/* Another process has our name. */
+/* Handles a node key that another process with the same node name has written. */
 static void meet(struct cluster *c, uint64_t incarnation)
 {
     if (incarnation < c->incarnation)
         return;
     if (!c->session.was_taken) {
         c->incarnation =
-            new_incarnation(c, (incarnation >> 20) + 1); /* the clock went back: we begin later all the same */
+            /* This process started later but the clock went back, so force a higher incarnation. */
+            new_incarnation(c, (incarnation >> 20) + 1);
     } else {
         c->is_superseded = true;
     }
@@ -56,7 +55,7 @@ static void meet(struct cluster *c, uint64_t incarnation)
 
 void cluster_retake(struct cluster *c, uint64_t wall_us)
 {
-    c->incarnation = new_incarnation(c, wall_us / 1000); /* later than the other's, whose key we may yet hear of */
+    c->incarnation = new_incarnation(c, wall_us / 1000); /* Outrank the other process, whose key may still arrive. */
     c->is_superseded = c->session.is_taken = false;
 }
 
@@ -66,7 +65,7 @@ void session_event(struct cluster *c, const struct etcd_kv *kv, uint64_t incarna
 {
     struct etcd_session *s = &c->session;
     bool is_ours = !is_delete && incarnation == c->incarnation && kv->lease == s->lease;
-    bool is_news = kv->mod_revision >= s->key; /* the answer to a later put may have been faster */
+    bool is_news = kv->mod_revision >= s->key; /* The response to a later put may have arrived first. */
     s->heard = kv->mod_revision;
     s->fence = is_ours && is_news ? kv->mod_revision : 0;
     if (is_news) {
@@ -91,13 +90,13 @@ static void take_done(void *arg, int code, const char *why, const struct etcd_tx
     cluster_wake(c);
     if (!etcd_answered(c, code, why)) {
         if (code != ERR_UNAVAILABLE && code != ERR_LIMIT)
-            s->lease = 0; /* it was over before the key was put */
+            s->lease = 0; /* The lease expired before the key was written. */
         s->has_failed = true;
         retry_later(c, &s->retry);
     } else if (result->succeeded) {
         retry_reset(&s->retry);
         if (result->header.revision < s->heard)
-            return; /* what it tells is over: the key has changed again since */
+            return; /* The response is outdated: the key has changed again since. */
         s->is_taken = s->was_taken = true;
         s->key = result->header.revision;
     } else {
@@ -158,7 +157,7 @@ static void renewed(void *arg, int code, const char *why, int64_t lease, int64_t
     s->is_renewing = false;
     cluster_wake(c);
     if (s->lease == 0 || (lease != 0 && lease != s->lease))
-        return; /* of an earlier session */
+        return; /* The response belongs to an earlier session. */
     if (!etcd_answered(c, code, why))
         s->renew_ms = c->now_ms + c->options.session_ms / 20;
     else if (ttl_s == 0)

@@ -1,10 +1,10 @@
-/* What the registry is told. Answers to ops that no event decides come first; events come in etcd's order.
+/* Queues updates for the registry. Results that do not depend on a watch event go first, then events in etcd's order.
  *
- * One piece of news at a time: the registry acts on it before it asks for the next, so what it submits is based on all
- * that was told until then. That is why writes are sent only when nothing is left to tell: an op that an event has
- * overtaken is never sent after it.
+ * Each poll returns one update, which the registry processes before it polls again, so every write that it submits is
+ * based on all updates delivered so far. Writes are sent only when the queue is empty. This ensures that a write is
+ * never sent after an event that conflicts with it.
  *
- * What can go wrong: without memory an event cannot be told. Its caller then has all of etcd copied anew. */
+ * If an event cannot be queued for lack of memory, the caller triggers a resync. */
 #include "cluster/private.h"
 
 #include <stdlib.h>
@@ -53,9 +53,9 @@ int64_t news_told(const struct cluster *c)
     return first - 1 < c->received ? first - 1 : c->received;
 }
 
-/* ── making them ── */
+/* ── queueing ── */
 
-/* An item about this path, with room for a name as it is shown (NULL: the folded one). */
+/* Creates an update for an instance. `service` and `id` give the original spelling; if NULL, `path` supplies them. */
 static struct item *item_about(enum store_news_kind kind, const char *path, const char *service, const char *id)
 {
     struct item *i = item_new(kind, 0);
@@ -69,7 +69,7 @@ static struct item *item_about(enum store_news_kind kind, const char *path, cons
     char *slash = strchr(names, '/');
     must(slash != NULL);
     *slash = '\0';
-    if (service != NULL) { /* as long as the folded names */
+    if (service != NULL) { /* Folding preserves the length, so the original names fit. */
         memcpy(names, service, strlen(service));
         memcpy(slash + 1, id, strlen(id));
     }
@@ -80,7 +80,7 @@ static struct item *item_about(enum store_news_kind kind, const char *path, cons
     return i;
 }
 
-/* An op of that instance which knew less is given up; the registry does the same, by the same rule. */
+/* Cancels a pending write to the instance if it is based on an older revision. The registry applies the same rule. */
 static void overtake(struct cluster *c, const char *path, const struct item *i)
 {
     struct write *w = write_find(c, path);
@@ -105,7 +105,7 @@ int news_copied(struct cluster *c, const char *path, const struct store_record *
     i->record.why = i->why;
     i->record.desc = r->desc != NULL ? description_ref(r->desc) : NULL;
     i->news.revision = i->record.revision = epoch_public(c, revision, place);
-    /* A copy comes in the order of names, so it is known only as a whole. */
+    /* A resync arrives in key order, so its revision counts as delivered only after all of its keys. */
     i->revision = c->copy.is_wanted ? c->copy.revision : revision;
     list_push(&c->events, &i->link);
     overtake(c, path, i);
@@ -121,9 +121,9 @@ int news_orphaned(struct cluster *c, const char *path)
     return 0;
 }
 
-/* ── telling them ── */
+/* ── delivery ── */
 
-/* Also what was submitted since the event came. */
+/* Repeats the conflict check for a write that was submitted after the event was queued. */
 static void overtake_again(struct cluster *c, const struct item *i)
 {
     char path[RECORD_PATH_MAX];
@@ -133,7 +133,8 @@ static void overtake_again(struct cluster *c, const struct item *i)
     overtake(c, path, i);
 }
 
-/* The registry has acted on what it was told last; not at once, if it had no memory for that. */
+/* Frees the update from the previous poll, or returns false if there is none. Checks for conflicts again, because a
+ * registry that was out of memory may have processed the update late. */
 static bool told(struct cluster *c)
 {
     struct item *i = c->telling;
@@ -171,7 +172,7 @@ size_t news_poll(struct store *s, struct store_news *out, size_t cap)
         return 1;
     }
     if (was_telling && !copy_is_followed(c))
-        cluster_wake(c); /* the next page waits for that */
+        cluster_wake(c); /* The resync reads its next page only when the queue is empty. */
     writes_send(c);
     return 0;
 }

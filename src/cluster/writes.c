@@ -1,21 +1,22 @@
-/* Ops of the registry, from submit until their events.
+/* Tracks the registry's writes from submission until their watch events arrive.
  *
- * The happy path: submit encodes an op at once; what was gathered goes out when nothing is left to tell, up to
- * BATCH_OPS of them as one transaction:
+ * A write is encoded and queued on submission. Once the registry has received all updates, the queue is sent in
+ * transactions of up to BATCH_OPS writes:
  *
  *     compare  MOD(nodes/SELF) == fence
- *     then     put `last`: who writes, which batch, why instances go
- *              for each op a transaction of its own:  compare MOD(key) == base,  then put or delete
+ *     then     put `last`: writer, batch number, reason for deletes
+ *              one nested transaction per write:  compare MOD(key) == base,  then put or delete
  *
- * Its events decide it (events.c): `last` names the batch, and each op whose key is among the events is done. The
- * others were refused: an event that came before has overtaken them. Of the answer only a failure matters.
+ * The watch determines the outcome (events.c). `last` identifies the batch, and each write with an event has committed.
+ * The others lost a conflict with an earlier event. etcd's response matters only if it is a failure.
  *
- * What can go wrong: nobody knows whether a transaction was done, or will be: its answer was lost, or the session. Then
- * the node key is written again (session.c). When that event comes, whatever compared the former revision and was not
- * seen never will be done: it goes out again. So nothing is sent twice that could be done twice, and a process that was
- * replaced, or whose session is over, writes nothing, however late its transactions arrive. After WRITE_MS the registry
- * is told that an op has failed, if it is not on its way, or else that it is undecided; should its event come later it
- * is news like that of any other node. */
+ * If the response or the session is lost, the transaction may have committed or may still do so. The node then rewrites
+ * its node key (session.c). Once that event arrives, outstanding transactions with the old fence can no longer commit,
+ * and their writes are resent. No write is therefore applied twice, and late transactions from a replaced process or an
+ * expired session have no effect.
+ *
+ * After WRITE_MS, a queued write is reported as failed and an in-flight write as "outcome unknown". If its event
+ * arrives later, it is delivered like a change by another node. */
 #include "cluster/private.h"
 
 #include <stdlib.h>
@@ -24,15 +25,15 @@
 #include "base/must.h"
 #include "cluster/fields.h"
 
-#define BATCH_OPS   100          /* and one for `last`: etcd takes ETCD_TXN_OPS */
-#define BATCHES_MAX 8            /* on their way; meanwhile the next ones grow */
-#define LOOK_AT_MAX 1000         /* gathered ops, to find those of one batch */
-#define BATCH_BYTES (512 * 1024) /* of values, about: etcd takes requests of 1.5 MiB */
+#define BATCH_OPS   100          /* Writes per transaction. With the put of `last`, must fit ETCD_TXN_OPS. */
+#define BATCHES_MAX 8            /* Maximum transactions in flight. Further writes accumulate in the queue. */
+#define LOOK_AT_MAX 1000         /* Maximum queued writes examined to fill one batch. */
+#define BATCH_BYTES (512 * 1024) /* Approximate limit on value bytes per batch; etcd accepts 1.5 MiB. */
 
 static const char too_late[] = "timeout before etcd accepted the change";
 static const char unknown[] = "etcd request timed out; the change may or may not have been applied";
 
-/* ── on their way ── */
+/* ── pending writes ── */
 
 struct write *write_find(const struct cluster *c, const char *path)
 {
@@ -44,20 +45,20 @@ struct write *write_find(const struct cluster *c, const char *path)
     return n != NULL ? CONTAINER_OF(n, struct write, node) : NULL;
 }
 
-/* It is on its way no more: what becomes of it now is the caller's business. */
+/* Removes the write from the map and its list. The caller must free it or queue it elsewhere. */
 static void leave(struct cluster *c, struct write *w)
 {
     map_remove(&c->writes, &w->node);
     list_remove(&w->item.link);
 }
 
-/* ── ghosts (rule 10) ──
+/* ── abandoned creates (rule 10) ──
  *
- * The registry decides an op anew that was overtaken. If it was to make an instance where nothing was, its transaction
- * may still be done: others may have made the instance and taken it away again, so that nothing is there once more.
- * Then two would be on their way for one request, and the later one could bring back what somebody has deregistered in
- * between. So whatever comes next for that id waits until the batch of the first is decided, and so does STORE_SYNC, on
- * which an answer without a write would rest. */
+ * After a conflict, the registry evaluates the request again. The abandoned write can still commit if it is a create,
+ * because it only requires the key to be absent, and other nodes may create and then delete the instance. One request
+ * would then have two writes in flight, and the later one could restore an instance that was deregistered in between.
+ * Further writes for that instance therefore wait until the abandoned write's batch is resolved. So does STORE_SYNC, on
+ * which replies without a write depend. */
 
 bool writes_haunt(const struct cluster *c)
 {
@@ -72,7 +73,7 @@ static bool is_haunted(const struct cluster *c, const struct write *w)
     return at != &c->ghosts;
 }
 
-/* Its batch is decided. */
+/* Frees the abandoned creates of a batch whose outcome is resolved. */
 static void lay(struct cluster *c, const struct batch *b)
 {
     LIST_FOR_EACH_SAFE (struct write, w, &c->ghosts, item.link)
@@ -127,7 +128,7 @@ int writes_submit(struct cluster *c, const struct store_op *op)
     struct write *w = !c->value.failed ? calloc(1, sizeof(*w) + key_len + 1 + c->value.len) : NULL;
     if (w == NULL)
         return ERR_NOMEM;
-    if (write_find(c, path) != NULL) /* the registry has given it up, or it would not submit another one */
+    if (write_find(c, path) != NULL) /* A second write to an instance means that the registry abandoned the first. */
         write_overtaken(c, write_find(c, path));
     list_init(&w->item.link);
     w->item.deadline_ms = c->now_ms + WRITE_MS;
@@ -146,7 +147,7 @@ int writes_submit(struct cluster *c, const struct store_op *op)
     return 0;
 }
 
-/* ── a batch ── */
+/* ── batches ── */
 
 static const struct record_field last_rows[] = {
     {"node", offsetof(struct last, node), false},  {"incarnation", offsetof(struct last, incarnation), true},
@@ -164,10 +165,10 @@ void last_read(const struct cluster *c, const struct etcd_kv *kv, struct last *o
     if (out->incarnation != c->incarnation || out->node == NULL || strcmp(out->node, c->options.node) != 0)
         out->batch = 0;
     out->reason = out->reason <= CHANGE_REMOVED ? out->reason : 0;
-    out->node = NULL; /* `room` ends here */
+    out->node = NULL; /* It points into the local buffer `scratch`. */
 }
 
-/* It takes its writes with it, if any are left. */
+/* Marks a batch as resolved. It must have no writes left, and it is freed once etcd has also responded. */
 static void decide(struct cluster *c, struct batch *b)
 {
     must(list_is_empty(&b->writes));
@@ -188,7 +189,7 @@ static void give_up(struct cluster *c, struct batch *b)
     decide(c, b);
 }
 
-/* The revision that must be that of the key. 0: it must not be there. */
+/* Returns the etcd revision that the key must have for the write to commit, or 0 if the key must be absent. */
 static int64_t compared(const struct cluster *c, const struct write *w)
 {
     int64_t base = epoch_revision(c, w->base);
@@ -196,9 +197,9 @@ static int64_t compared(const struct cluster *c, const struct write *w)
     return k != NULL && k->owner == NULL ? k->mod : base;
 }
 
-/* The events that overtook them have come already, and took them out. Others that were refused meant to write where the
- * registry knows of nothing, and etcd had, or has not any more, what only looks like nothing: a hold that is over, a
- * wrong value. They go out again. */
+/* Writes that lost a conflict were already removed by the conflicting event. A remaining write was rejected because a
+ * key that the registry treats as absent (an expired re-registration block or an invalid value) appeared or
+ * disappeared, and it is requeued. A rejection without such a cause triggers a resync. */
 void batch_decided(struct cluster *c, uint64_t number)
 {
     bool is_lost = false;
@@ -232,9 +233,9 @@ static void batch_done(void *arg, int code, const char *why, const struct etcd_t
         free(b);
     } else if (code == ERR_UNAVAILABLE || (is_answer && !result->succeeded)) {
         session_doubt(c, b->fence);
-    } else if (code == ERR_LIMIT) { /* no fence could be written now */
+    } else if (code == ERR_LIMIT) { /* etcd is full, so the node key cannot be rewritten to resolve the outcome. */
         give_up(c, b);
-    } else if (!is_answer) { /* etcd refuses it as such */
+    } else if (!is_answer) { /* etcd rejected the request itself, so nothing was written. */
         while (!list_is_empty(&b->writes))
             answer(c, CONTAINER_OF(b->writes.next, struct write, item.link), NEWS_FAILED, c->counts.failing);
         decide(c, b);
@@ -242,7 +243,7 @@ static void batch_done(void *arg, int code, const char *why, const struct etcd_t
     cluster_wake(c);
 }
 
-/* There is nothing to delete: an etcd that was restored does not have it. */
+/* Returns true for a delete whose key is already missing from etcd, as after a restore, and stops tracking the key. */
 static bool is_gone_already(struct cluster *c, const struct write *w)
 {
     struct key *k = w->value == NULL && w->compared == 0 ? key_find(c, w->path) : NULL;
@@ -252,7 +253,7 @@ static bool is_gone_already(struct cluster *c, const struct write *w)
     return is_gone;
 }
 
-/* Takes the next ops that can go together: deletes for the same reason. */
+/* Moves queued writes into the batch and returns their number. All deletes in one batch must have the same reason. */
 static size_t fill(struct cluster *c, struct batch *b, struct write *writes[BATCH_OPS])
 {
     size_t n = 0, looked = 0, bytes = 0;
@@ -262,9 +263,9 @@ static size_t fill(struct cluster *c, struct batch *b, struct write *writes[BATC
         if (is_haunted(c, w))
             continue;
         w->compared = compared(c, w);
-        if (is_gone_already(c, w)) { /* etcd would tell of no event */
+        if (is_gone_already(c, w)) { /* Deleting an absent key produces no watch event, so complete the write now. */
             leave(c, w);
-            w->item.news.revision = epoch_public(c, c->received, 0); /* so much is known without it */
+            w->item.news.revision = epoch_public(c, c->received, 0); /* Use the replica's current revision. */
             item_answer(c, &w->item, NEWS_DONE, 0, NULL);
             continue;
         }
@@ -289,7 +290,7 @@ static void send_batch(struct cluster *c, struct batch *b, struct write *const w
     struct etcd_txn txns[BATCH_OPS];
     char self[KEY_MAX], last[KEY_MAX];
     const struct last note = {c->options.node, c->incarnation, b->number, b->reason, c->epoch.offset};
-    buf_reset(&c->value); /* it has room for that from the beginning */
+    buf_reset(&c->value);
     fields_format(last_rows, N_LAST_ROWS, &note, &c->value);
     ops[0] = (struct etcd_op){.type = ETCD_PUT,
                               .key = last,
@@ -318,7 +319,7 @@ void writes_send(struct cluster *c)
     while (!list_is_empty(&c->gathered) && c->n_batches < BATCHES_MAX && copy_is_followed(c) && session_fence(c) != 0) {
         struct batch *b = calloc(1, sizeof(*b));
         if (b == NULL)
-            return; /* the next turn tries again, until WRITE_MS are over */
+            return; /* Later event loop iterations retry until the writes time out. */
         *b = (struct batch){.cluster = c, .number = ++c->last_batch, .fence = session_fence(c)};
         list_init(&b->link);
         list_init(&b->writes);
@@ -333,7 +334,7 @@ void writes_send(struct cluster *c)
     }
 }
 
-/* ── what can go wrong ── */
+/* ── failure handling ── */
 
 void writes_fenced(struct cluster *c)
 {
@@ -353,7 +354,7 @@ void writes_fenced(struct cluster *c)
 void writes_give_up(struct cluster *c)
 {
     if (writes_haunt(c))
-        session_doubt(c, c->session.key); /* what follows needs another fence, which lays them */
+        session_doubt(c, c->session.key); /* A new fence keeps the abandoned creates from committing. */
     while (!list_is_empty(&c->batches))
         give_up(c, CONTAINER_OF(c->batches.next, struct batch, link));
 }

@@ -15,52 +15,52 @@
 #include "registry/check_spec.h"
 #include "registry/registry.h"
 
-#define CONFIG_CPUS_MAX     1024 /* the kernel's cpu_set_t */
+#define CONFIG_CPUS_MAX     1024 /* capacity of the kernel's cpu_set_t */
 #define CONFIG_LIST_MAX     32
-#define CONFIG_SUBNETS_MAX  256     /* of a region: as many as fit a line */
-#define CONFIG_HOST_MAX     255     /* bytes of a host's name */
-#define CONFIG_DOMAIN_MAX   120     /* bytes of a domain in wire form: room for ID.NAME before it */
-#define CONFIG_LINE_MAX     4096    /* bytes of one line; a longer one is refused */
-#define CONFIG_FILE_MAX     1048576 /* bytes of the file */
-#define CONFIG_SECTIONS_MAX 4096    /* sections */
+#define CONFIG_SUBNETS_MAX  256     /* subnets per region; about as many as fit on one line */
+#define CONFIG_HOST_MAX     255     /* maximum length of a host name, in bytes */
+#define CONFIG_DOMAIN_MAX   120     /* maximum wire length of a domain; leaves room for ID.SERVICE labels */
+#define CONFIG_LINE_MAX     4096    /* maximum line length in bytes; a longer line is an error */
+#define CONFIG_FILE_MAX     1048576 /* maximum size of the configuration file, in bytes */
+#define CONFIG_SECTIONS_MAX 4096    /* maximum number of sections */
 #define CONFIG_REGIONS_MAX  64
 
 /* An address to listen on: `address:port`, `[v6]:port` or `unix:/path`. */
 struct config_listen {
     bool is_unix, is_v6;
-    uint8_t address[16]; /* v4 in the first 4 */
+    uint8_t address[16]; /* An IPv4 address uses the first 4 bytes. */
     uint16_t port;
     char path[108];
-    char text[128]; /* as written */
+    char text[128]; /* the address as written in the configuration */
 };
 
-struct config_network { /* "10.0.0.0/8" */
+struct config_network { /* a network in CIDR notation, such as "10.0.0.0/8" */
     bool is_v6;
     uint8_t prefix_len;
     uint8_t address[16];
 };
 
-struct config_clients { /* "local, 10.0.0.0/8" */
-    bool has_local;     /* loopback and the networks of this host */
+struct config_clients { /* a list of client networks, such as "local, 10.0.0.0/8" */
+    bool has_local;     /* The list contains "local": loopback and the directly connected networks. */
     struct config_network networks[CONFIG_LIST_MAX];
     size_t n;
 };
 
 enum config_sandbox { CONFIG_SANDBOX_YES, CONFIG_SANDBOX_STRICT, CONFIG_SANDBOX_NO };
 
-struct config_clusters {                   /* "dc2.service.local, dc3.service.local" */
-    struct dns_name domains[FAILOVER_MAX]; /* folded exact */
+struct config_clusters {                   /* failover clusters, such as "dc2.service.local, dc3.service.local" */
+    struct dns_name domains[FAILOVER_MAX]; /* in lower case */
     size_t n;
 };
 
-struct config_service { /* [service NAME] */
+struct config_service { /* a [service NAME] section */
     char name[SERVICE_NAME_MAX + 1];
-    struct service_policy policy; /* [dns] values where the section gives none; .check is `check` */
-    struct check_spec *check;     /* owned; NULL: none */
+    struct service_policy policy; /* Unset options are inherited from [dns]; policy.check points to `check`. */
+    struct check_spec *check;     /* default health check of the instances, or NULL; owned */
     struct config_clusters failover;
 };
 
-struct config_region { /* [region NAME]; names are folded */
+struct config_region { /* a [region NAME] section; all names are normalized by label_fold() */
     char name[REGION_NAME_MAX + 1];
     struct config_network subnets[CONFIG_SUBNETS_MAX];
     size_t n_subnets;
@@ -68,10 +68,10 @@ struct config_region { /* [region NAME]; names are folded */
     size_t n_near;
 };
 
-struct config_script { /* [script NAME]: the only commands a check can run */
+struct config_script { /* a [script NAME] section; health checks can run only these commands */
     char name[CHECK_SCRIPT_NAME_MAX + 1];
-    char *command; /* absolute path and arguments, split at blanks; no shell */
-    char *user;    /* NULL: the server's */
+    char *command; /* absolute path and arguments, split at spaces and run without a shell */
+    char *user;    /* user that runs the script, or NULL for the server's user */
     uint32_t timeout_ms;
     uint32_t output_max;
 };
@@ -86,9 +86,9 @@ struct config_values {
 
 struct config {
     struct {
-        unsigned workers;               /* 0: as many as cpus, or as cores if there are none */
-        uint16_t cpus[CONFIG_CPUS_MAX]; /* cpu_affinity, in its order, none twice */
-        size_t n_cpus;                  /* 0: workers are not pinned */
+        unsigned workers;               /* If 0, one worker per entry of `cpus`, or per core if `cpus` is empty. */
+        uint16_t cpus[CONFIG_CPUS_MAX]; /* CPU numbers from cpu_affinity, in order and without duplicates */
+        size_t n_cpus;                  /* 0 if the workers are not pinned to CPUs */
         char *user, *state_dir, *log, *id;
         enum config_sandbox sandbox;
         enum log_level log_level;
@@ -97,23 +97,23 @@ struct config {
         struct config_listen listen[CONFIG_LIST_MAX];
         size_t n_listen;
         struct dns_name domains[CONFIG_LIST_MAX];
-        char *zone_files[CONFIG_LIST_MAX]; /* of the domain of the same index; NULL: none */
+        char *zone_files[CONFIG_LIST_MAX]; /* zone_files[i] is the zone file of domains[i], or NULL */
         size_t n_domains;
         struct config_network allow[CONFIG_LIST_MAX];
-        size_t n_allow; /* 0: everybody */
+        size_t n_allow; /* 0 allows all clients */
         uint8_t ns_v4[CONFIG_LIST_MAX][4], ns_v6[CONFIG_LIST_MAX][16];
         size_t n_ns_v4, n_ns_v6;
         uint32_t ttl_min_s, negative_ttl_s;
-        /* ttl max_answers answer order on_empty protect_threshold protect_time failover */
+        /* Default policy of all services: ttl, max_answers, answer, order, on_empty, protect_* and failover. */
         struct service_policy policy;
         struct config_clusters failover;
         bool ra_always, chaos;
         uint32_t tcp_idle_ms;
-        uint32_t tcp_clients, tcp_clients_per_address; /* of a worker */
-        uint32_t rate_limit;                           /* of a worker; 0: none */
+        uint32_t tcp_clients, tcp_clients_per_address; /* TCP connection limits per worker */
+        uint32_t rate_limit;                           /* responses/s per worker and client network; 0 disables RRL */
         struct config_clients rate_limit_except;
-        char *cookie_secret_file; /* NULL: a secret of its own */
-        char *region;             /* of clients in no subnet; NULL: none */
+        char *cookie_secret_file; /* If NULL, the server generates its own secret. */
+        char *region;             /* region of clients that match no configured subnet, or NULL */
         uint16_t region_threshold;
         struct config_clients client_subnet_from;
     } dns;
@@ -121,14 +121,14 @@ struct config {
         struct config_listen listen[CONFIG_LIST_MAX];
         size_t n_listen;
         char *password_file;
-        char *services_dir;     /* of service files; NULL: none */
-        char *services_address; /* of their instances that give none; NULL: they must */
+        char *services_dir;     /* directory that contains the service files, or NULL */
+        char *services_address; /* default address of instances in service files; if NULL, each needs its own */
         bool insecure;
         struct registry_options options;
-        uint32_t history;    /* changes kept for WATCH ... FROM */
-        uint32_t clients;    /* connections at most */
-        uint32_t line_max;   /* bytes of one inline line or one argument */
-        uint32_t output_max; /* bytes waiting for a slow reader before it is dropped */
+        uint32_t history;    /* number of changes retained for WATCH ... FROM */
+        uint32_t clients;    /* maximum number of client connections */
+        uint32_t line_max;   /* maximum length of an inline command or of one argument, in bytes */
+        uint32_t output_max; /* maximum number of output bytes buffered for a client */
     } registry;
     const struct dns_name *clusters[CONFIG_SECTIONS_MAX]; /* the subdomains that are forwarded to other clusters */
     size_t n_clusters;
@@ -143,7 +143,7 @@ struct config {
     struct config_values values[]; /* one for each section of the schema */
 };
 
-/* "section.key=value" of a -o option or a short form; applied after the file. */
+/* A command-line setting, from "-o section.key=value" or a shortcut such as --dns. It overrides the file. */
 struct config_override {
     const char *section, *key, *value;
 };
@@ -153,8 +153,8 @@ extern const struct config_section server_section, dns_section, registry_section
 
 struct config_source {
     const struct config_schema *schema; /* must outlive the configuration */
-    const char *path;                   /* NULL: defaults only */
-    bool is_dev;                        /* --dev: its defaults in place of the ordinary ones; no file unless given */
+    const char *path;                   /* configuration file, or NULL to use only the defaults */
+    bool is_dev;                        /* --dev: use the development defaults, and no default file */
     const struct config_override *overrides;
     size_t n_overrides;
 };
@@ -163,19 +163,19 @@ struct config_source {
  * "FILE:LINE: unknown key \"tll\" in [dns]; did you mean \"ttl\"?". The caller frees the result. */
 int config_parse(const char *text, size_t len, const char *label, const struct config_source *src, struct config **out,
                  struct err *e) MUST_CHECK;
-void config_free(struct config *c); /* NULL is allowed */
-/* The section must be in the schema of `c`. */
+void config_free(struct config *c); /* accepts NULL */
+/* Returns the parsed values of a section, which must be in the schema of `c`. */
 const struct config_values *config_values(const struct config *c, const struct config_section *section);
 
-/* Names, as "section.key", of options that differ between the two but cannot be changed without a restart;
- * comma-separated. */
+/* Appends a comma-separated list ("section.key") of the options that differ and need a restart to take effect. */
 void config_fixed_changes(const struct config *now, const struct config *next, struct buf *out);
 
-/* The commented sample with every option; the OPTIONS section of rollcalld.conf(5) as mdoc. */
+/* Generate the commented sample configuration, and the OPTIONS section of rollcalld.conf(5) in mdoc format. */
 void config_write_sample(const struct config_schema *schema, struct buf *out);
 void config_write_man(const struct config_schema *schema, struct buf *out);
 
+/* Parses a listening address. Returns 0 or ERR_BADARG. */
 int config_listen_parse(const char *text, struct config_listen *out, struct err *e) MUST_CHECK;
-bool config_listen_is_local(const struct config_listen *l); /* a Unix socket, or loopback */
+bool config_listen_is_local(const struct config_listen *l); /* true for a Unix socket or a loopback address */
 
 #endif

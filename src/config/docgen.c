@@ -1,7 +1,7 @@
-/* The sample configuration and the OPTIONS section of rollcalld.conf(5), written from the rows of the table.
+/* Generates the sample configuration and the OPTIONS section of rollcalld.conf(5) from the option tables.
  *
- * Both are kept in the repository, where people read them; tests compare them with what these functions write, and
- * `make documents` writes them anew. */
+ * Both outputs are committed to the repository. Tests check that they are up to date, and `make documents` regenerates
+ * them. */
 #include <stdio.h>
 #include <string.h>
 
@@ -10,7 +10,7 @@
 #define SAMPLE_WIDTH 100
 #define MAN_WIDTH    78
 
-/* Appends `text` in lines of at most SAMPLE_WIDTH bytes, each behind "# ". */
+/* Appends `text` as comment lines that start with "# ", wrapped at SAMPLE_WIDTH bytes. */
 static void sample_paragraph(struct buf *out, const char *text)
 {
     size_t column = 0;
@@ -35,7 +35,7 @@ static void sample_option(struct buf *out, const struct option *row)
     option_bounds(row, bounds);
     sample_paragraph(out, row->help);
     size_t len = 0;
-    if (strcmp(bounds, row->type->name) == 0) /* yes|no: the words are the name */
+    if (strcmp(bounds, row->type->name) == 0) /* The type name ("yes|no") already lists the valid values. */
         len = (size_t)snprintf(note, sizeof(note), "(%s)", bounds);
     else if (bounds[0] != '\0')
         len = (size_t)snprintf(note, sizeof(note), "(%s: %s)", row->type->name, bounds);
@@ -76,8 +76,8 @@ static bool is_sentence_end(const char *word, size_t len)
     return (word[len - 1] == '.' || word[len - 1] == '?') && (len < 3 || strncmp(word + len - 3, "...", 3) != 0);
 }
 
-/* Text for mdoc: lines of at most MAN_WIDTH bytes, a new one for each sentence, none that begins like a request; a
- * backslash is \e. */
+/* Appends `text` in mdoc format: wraps it at MAN_WIDTH bytes, starts each sentence on a new line, and escapes
+ * backslashes and line starts that would be read as a roff request. */
 static void man_text(struct buf *out, const char *text)
 {
     size_t column = 0;

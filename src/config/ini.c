@@ -1,11 +1,11 @@
-/* Reads the INI text and the overrides into a draft.
+/* Reads the INI text and the command-line overrides into a struct ini_file.
  *
- * inih splits keys from values and drops comments; it is fed one line at a time by a reader of our own, because what
- * Debian's build does with lines is not what a configuration wants (docs/design/config.md): it silently cuts a line at
- * 195 bytes and a section's name at 49, counts the rest of a cut line as a line, and takes an indented line as more of
- * the value above. So the reader measures each line, removes its indentation, and keeps the section headings to itself.
+ * inih splits keys from values and strips comments. We feed it through our own line reader, because Debian's build
+ * silently truncates lines at 195 bytes and section names at 49, counts the rest of a truncated line as another line,
+ * and treats an indented line as a continuation of the previous value (docs/design/config.md). The reader therefore
+ * checks the length of each line, strips its indentation, and parses section headings itself.
  *
- * The first error ends the reading: after a wrong section heading every key would look wrong. */
+ * Reading stops at the first error, because after an invalid section heading every key would be reported as well. */
 #include "config/ini.h"
 
 #include <ini.h>
@@ -18,14 +18,14 @@
 #include "base/nearest.h"
 #include "config/option.h"
 
-#define INIH_LINE_EXTRA 3 /* CR, LF and NUL, as ini.h wants */
+#define INIH_LINE_EXTRA 3 /* inih needs buffer space for CR, LF and NUL */
 
 struct ini_input {
     struct draft *draft;
     struct err *e;
     const char *at, *end;          /* the text not yet read */
-    unsigned line;                 /* the one that inih works on; from 1 */
-    struct draft_section *section; /* the one that is open; NULL before the first */
+    unsigned line;                 /* number of the current line, starting at 1 */
+    struct draft_section *section; /* current section, or NULL before the first heading */
     int rc;
 };
 
@@ -111,11 +111,11 @@ static int section_name_check(const struct config_section *s, const char *name, 
 
 static bool is_same_name(const struct config_section *s, const char *a, const char *b)
 {
-    char fold_a[REGION_NAME_MAX + 1], fold_b[REGION_NAME_MAX + 1]; /* service names are no longer than this */
+    char fold_a[REGION_NAME_MAX + 1], fold_b[REGION_NAME_MAX + 1]; /* also large enough for service names */
     return (s->folds_name ? strcmp(label_fold(a, fold_a), label_fold(b, fold_b)) : strcmp(a, b)) == 0;
 }
 
-/* Finds the section or appends it. Returns its position in the draft, or ERR_NOMEM. */
+/* Finds the section or appends it. Returns its index in the list, or ERR_NOMEM. */
 static int section_get(struct draft *d, const struct config_section *section, const char *name, unsigned line,
                        struct draft_section **out)
 {
@@ -131,7 +131,7 @@ static int section_get(struct draft *d, const struct config_section *section, co
     return name[0] != '\0' && (s->name = strdup(name)) == NULL ? ERR_NOMEM : position;
 }
 
-/* `heading` is what stands between the brackets: "dns", "service web". Opens the section or finds it again. */
+/* Finds or creates the section for `heading`, which is the text between the brackets, such as "service web". */
 static int section_open(struct draft *d, const char *heading, unsigned line, struct draft_section **out, struct err *e)
 {
     char word[64];
@@ -168,7 +168,7 @@ static int unknown_key(const struct draft_section *s, const char *key, struct er
     return err_set(e, ERR_BADARG, "unknown key \"%.40s\" in [%s]", key, s->section->name);
 }
 
-/* Line 0 is an override, which replaces what is there. */
+/* Stores a value. A duplicate key is an error, except for a command-line override (`line` 0), which replaces it. */
 static int setting_put(struct draft_section *s, const char *key, const char *value, unsigned line, struct err *e)
 {
     int i = row_index(s->section, key);
@@ -186,16 +186,16 @@ static int setting_put(struct draft_section *s, const char *key, const char *val
     return 0;
 }
 
-/* ── the text ── */
+/* ── line reader ── */
 
-/* Remembers the first failure with its place. */
+/* Records the first error, prefixed with the file name and line number. */
 static void reading_fail(struct ini_input *r, int rc, const struct err *why)
 {
     if (rc != 0 && r->rc == 0)
         r->rc = err_set(r->e, rc, "%s:%u: %s", r->draft->label, r->line, why->text);
 }
 
-/* "[service web] ; comment", from its bracket on. */
+/* Parses a section heading such as "[service web] ; comment". `line` starts at the opening bracket. */
 static int heading_read(struct ini_input *r, const char *line, size_t len, struct err *e)
 {
     const char *close = memchr(line, ']', len);
@@ -226,7 +226,7 @@ static int line_check(const char *line, size_t len, size_t most, struct err *e)
     return 0;
 }
 
-/* inih's fgets. */
+/* The fgets-style callback that supplies inih with the next line. */
 static char *reader_line(char *out, int cap, void *arg)
 {
     struct ini_input *r = arg;
@@ -246,7 +246,7 @@ static char *reader_line(char *out, int cap, void *arg)
     int rc = line_check(line, len, most < CONFIG_LINE_MAX ? most : CONFIG_LINE_MAX, &why);
     if (rc == 0 && len > 0 && line[0] == '[') {
         rc = heading_read(r, line, len, &why);
-        len = 0; /* inih need not see it */
+        len = 0; /* The heading is handled, so pass inih an empty line. */
     }
     reading_fail(r, rc, &why);
     if (rc != 0)
@@ -256,7 +256,7 @@ static char *reader_line(char *out, int cap, void *arg)
     return out;
 }
 
-/* inih's call for each key; 0 is an error to it. */
+/* Called by inih for each key. Returns 0 on error, as inih expects. */
 static int reader_key(void *arg, const char *inih_section, const char *key, const char *value)
 {
     struct ini_input *r = arg;
@@ -276,13 +276,13 @@ static int reader_key(void *arg, const char *inih_section, const char *key, cons
 
 static int text_read(struct draft *d, const char *text, size_t len, struct err *e)
 {
-    /* Debian's inih is configured at run time; these are always the same values, set by the thread that loads. */
+    /* Debian's inih is configured through global variables. The loading thread always sets the same values. */
     static char comments[] = ";#";
     ini_use_stack = false;
     ini_initial_alloc = ini_max_line = CONFIG_LINE_MAX + INIH_LINE_EXTRA;
     ini_inline_comment_prefixes = comments;
 
-    if (len >= 3 && memcmp(text, "\xef\xbb\xbf", 3) == 0) { /* a byte order mark */
+    if (len >= 3 && memcmp(text, "\xef\xbb\xbf", 3) == 0) { /* skip a UTF-8 byte order mark */
         text += 3;
         len -= 3;
     }

@@ -1,23 +1,23 @@
-/* A draft is the configuration as text: sections, keys and values with their line numbers. Reading it detects unknown
- * sections, unknown keys and duplicate keys. Values are parsed later, so the order of the sections does not matter. */
+/* The configuration before validation: sections, keys and string values with their line numbers. Reading it detects
+ * unknown sections, unknown keys and duplicate keys. Values are parsed later, so the section order does not matter. */
 #ifndef CONFIG_INI_H
 #define CONFIG_INI_H
 
 #include "config/config.h"
 
 struct setting {
-    char *value;   /* owned; NULL: not given */
-    unsigned line; /* 0: from the command line */
+    char *value;   /* owned; NULL if the key is not set */
+    unsigned line; /* line number, or 0 if the value comes from the command line */
 };
 
 struct draft_section {
     const struct config_section *section;
     const struct draft *draft;
     struct draft_section *next;
-    char *name;                /* as written; owned; NULL: the section is unnamed */
-    unsigned line;             /* of its first heading; 0: it is not in the file */
-    void *values;              /* the struct that the rows fill; belongs to the config */
-    struct setting settings[]; /* one for each row */
+    char *name;                /* NAME in [section NAME], as written, or NULL; owned */
+    unsigned line;             /* line number of the first heading, or 0 if the section is not in the file */
+    void *values;              /* struct that receives the parsed values; owned by the config */
+    struct setting settings[]; /* one for each option of the section */
 };
 
 struct draft {
@@ -26,8 +26,8 @@ struct draft {
     struct draft_section *first; /* an owned list, in file order */
 };
 
-/* Reads INI text into a draft that has its schema and label, applies the overrides, and adds the unnamed sections that
- * neither mentions. Returns 0, ERR_BADARG or ERR_NOMEM. Call draft_fini() in every case. */
+/* Reads INI text into `d`, whose schema and label must be set, applies the overrides, and adds the unnamed sections
+ * that neither mentions. Returns 0, ERR_BADARG or ERR_NOMEM. Call ini_fini() in every case. */
 int draft_read(struct draft *d, const char *text, size_t len, const struct config_source *src,
                struct err *e) MUST_CHECK;
 void draft_fini(struct draft *d);

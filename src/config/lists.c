@@ -1,16 +1,17 @@
-/* Types of values that are lists or have an inner form: listeners, networks, domains, files, addresses, checks.
+/* Option types for lists and structured values: listeners, networks, domains, files, addresses and health checks.
  *
- * Lists are comma-separated, blanks around elements do not count. A list is parsed element by element into the fixed
- * array of its field; the first bad element refuses the whole. */
+ * Lists are comma-separated, and white space around the elements is ignored. The elements are parsed into a fixed-size
+ * array. One invalid element makes the whole list invalid. */
 #include <arpa/inet.h>
 #include <stdlib.h>
 #include <string.h>
 
 #include "config/option.h"
 
-#define ELEMENT_MAX 1024 /* bytes of one element, NUL included */
+#define ELEMENT_MAX 1024 /* maximum size of a list element in bytes, including the NUL */
 
-/* Copies the next element without its blanks; moves *at behind its comma, or to NULL behind the last one. */
+/* Copies the next element, trimmed, to `out`. Advances *at past the comma, or sets it to NULL after the last
+ * element. */
 static int element_next(const char **at, char out[ELEMENT_MAX], struct err *e)
 {
     const char *begin = *at + strspn(*at, " \t"), *end = begin + strcspn(begin, ",");
@@ -256,7 +257,7 @@ static bool domains_is_equal(const struct option *row, const void *a, const void
     return is_equal;
 }
 
-/* ── files: an empty place in the list is NULL, the places are those of another list ── */
+/* ── file lists: matched to another list by index, so an empty element is stored as NULL ── */
 
 static int file_each(const struct option *row, const char *element, size_t i, void *base, struct err *e)
 {
@@ -291,7 +292,7 @@ bool option_texts_is_equal(const struct option *row, const void *a, const void *
     return true;
 }
 
-/* ── hosts with ports, by name or address ── */
+/* ── host names or addresses with an optional port ── */
 
 static bool is_host(const char *host, size_t len)
 {
@@ -317,7 +318,7 @@ int option_host(const char *text, size_t *len, uint16_t *port)
     return 0;
 }
 
-/* ── texts ── */
+/* ── string lists ── */
 
 static int text_each(const struct option *row, const char *element, size_t i, void *base, struct err *e)
 {
@@ -363,7 +364,7 @@ static bool addresses_is_equal(const struct option *row, const void *a, const vo
            memcmp(x->dns.ns_v6, y->dns.ns_v6, x->dns.n_ns_v6 * sizeof(x->dns.ns_v6[0])) == 0;
 }
 
-/* ── clients ── */
+/* ── client networks ── */
 
 static int client_each(const struct option *row, const char *element, size_t i, void *base, struct err *e)
 {
@@ -387,7 +388,7 @@ static bool clients_is_equal(const struct option *row, const void *a, const void
     return x->has_local == y->has_local && x->n == y->n && memcmp(x->networks, y->networks, sizeof(x->networks)) == 0;
 }
 
-/* ── other clusters ── */
+/* ── failover clusters ── */
 
 int option_domain_parse(const char *text, struct dns_name *out, struct err *e)
 {
@@ -417,7 +418,7 @@ static bool clusters_is_equal(const struct option *row, const void *a, const voi
     return memcmp(option_field_const(row, a), option_field_const(row, b), sizeof(struct config_clusters)) == 0;
 }
 
-/* ── a check ── */
+/* ── health checks ── */
 
 static void check_clear(const struct option *row, void *base)
 {

@@ -1,8 +1,8 @@
-/* Converts a draft to a struct config.
+/* Converts the strings of a struct ini_file to a struct config.
  *
- * Each option is set once, from the draft or from the default of its row, and by the same parser, so the defaults are
- * validated too. Named sections are loaded last, because a service inherits from [dns]. The first error ends the load
- * and frees the partial configuration. */
+ * Each option is set once, from the file or from its default, and by the same parser, so the defaults are validated
+ * too. Named sections are loaded last, because a service inherits from [dns]. The first error ends the load and frees
+ * the partial configuration. */
 #include <stdlib.h>
 #include <string.h>
 #include <strings.h>

@@ -7,7 +7,7 @@
 #define AT(field)             .offset = offsetof(struct config, field)
 #define LIST_AT(field, count) .offset = offsetof(struct config, field), .count_offset = offsetof(struct config, count)
 #define SCRIPT_AT(field)      .offset = offsetof(struct config_script, field)
-/* deadlines per step: a millisecond or two of work, with all that follows from them */
+/* Deadlines handled per registry step. This takes 1 to 2 ms, including the resulting effects. */
 #define EXPIRY_SLICE 256
 
 static int cpu_parse(const char *text, size_t len, unsigned *out)

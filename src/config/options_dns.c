@@ -41,7 +41,7 @@ static int verify_ttl(const struct draft_section *s, const struct config *c, uin
                : 0;
 }
 
-/* Checks that the region which `key` refers to has a section. `name` is folded. */
+/* Checks that the region which `key` refers to has a section. `name` must be normalized by label_fold(). */
 static int verify_region(const struct draft_section *s, const char *key, const struct config *c, const char *name,
                          struct err *e)
 {

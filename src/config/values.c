@@ -1,7 +1,7 @@
-/* Types of single values: counts, durations, sizes, yes or no, choices and texts.
+/* Scalar option types: counts, durations, sizes, booleans, keywords and strings.
  *
- * Every type parses the text of the file into its field, with the bounds of the row. Texts come from a person: each
- * refusal says what would be right. */
+ * Each type parses a string into its field and checks the option's bounds. Every error message describes a valid
+ * value. */
 #include <ctype.h>
 #include <errno.h>
 #include <stdio.h>
@@ -13,7 +13,7 @@
 #include "config/option.h"
 #include "registry/description.h"
 
-/* ── bounds, for people ── */
+/* ── formatting of bounds ── */
 
 static const char *size_text(uint64_t bytes, char out[32])
 {
@@ -63,7 +63,7 @@ static int out_of_bounds(const struct option *row, const char *value, const char
 
 /* ── numbers ── */
 
-/* Digits only: strtoull alone would take blanks, signs and other bases. */
+/* Parses decimal digits only. By itself, strtoull would also accept leading white space and a sign. */
 static int number_parse(const char *text, uint64_t *out, const char **end)
 {
     if (text[0] < '0' || text[0] > '9')
@@ -113,7 +113,7 @@ static int duration_set(const struct option *row, const char *value, void *base,
     return 0;
 }
 
-/* DNS counts in whole seconds. */
+/* Parses a duration that must be a whole number of seconds, such as a DNS TTL. */
 static int seconds_set(const struct option *row, const char *value, void *base, struct err *e)
 {
     uint64_t ms;
@@ -191,7 +191,7 @@ static int switch_set(const struct option *row, const char *value, void *base, s
     return rc;
 }
 
-/* The enums of the registry and the log have the size of an unsigned. */
+/* Stores the keyword's index in an enum field, which must have the size of an unsigned. */
 static int choice_set(const struct option *row, const char *value, void *base, struct err *e)
 {
     unsigned i;
@@ -201,7 +201,7 @@ static int choice_set(const struct option *row, const char *value, void *base, s
     return rc;
 }
 
-/* ── texts ── */
+/* ── strings ── */
 
 int option_name_check(const char *name, size_t max, const char *kind, struct err *e)
 {
@@ -234,7 +234,7 @@ static int path_set(const struct option *row, const char *value, void *base, str
     return text_set(row, value, base, e);
 }
 
-/* Where an instance is. */
+/* Validates an instance address and stores it as a string. */
 static int address_set(const struct option *row, const char *value, void *base, struct err *e)
 {
     struct address address;

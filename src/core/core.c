@@ -1,23 +1,21 @@
-/* Joins registry, store, publisher, health plan and history into one control plane that a loop, or a test on virtual
- * time, drives by two calls: an event comes in, a turn ends.
+/* Executes the registry's effects.
  *
- * The happy path of a write: core_event steps the registry, which asks to persist; the store takes the op. At the end
- * of the turn core_turn polls the store, feeds its news back, and the registry's effects mark names and fill the
- * history. Then the marked names are published, and only then is the reply given: who has the reply finds the name.
+ * For a write, core_event steps the registry and submits the resulting operation to the store. At the end of the
+ * iteration, core_tick polls the store and passes its updates to the registry, whose effects mark names for rebuilding
+ * and extend the changelog. The reply is delivered only after those names are published.
  *
- * Between a step and its turn the only effects that live on are replies and ops that the store did not take. They stay
- * where the registry wrote them, moved to the front of one vector, so keeping them needs no memory of its own.
+ * Only replies and operations that the store rejected outlive their step. They are moved to the front of the effects
+ * vector, so queueing them needs no allocation.
  *
- * What can go wrong:
- * - The store refuses an op: it is fed back as failed at the end of the turn. It never reached the store, so it has no
- *   place in the order of its news.
- * - No memory for a step: nothing has changed. A request gets ERR_UNAVAILABLE; news, deadlines and closed sessions are
- *   kept and fed again RETRY_MS later. If even the note of a closed session cannot be kept, its leases end at their own
- *   time.
- * - No memory for what a shared store tells at the beginning of a turn: the requests of that turn get ERR_UNAVAILABLE,
- *   because they would be decided from what may be no longer true.
- * - No memory for the vector: what it holds is published and given early, which makes room.
- * - No memory to publish: replies wait until the names are built, because a reply promises that they are. */
+ * Error handling:
+ * - An operation that the store rejects on submission is reported to the registry as failed at the end of the
+ *   iteration. It is not ordered relative to the store's updates.
+ * - A step that runs out of memory changes nothing. A request gets ERR_UNAVAILABLE; store updates, timers and closed
+ *   sessions are retried after RETRY_MS. If a closed session cannot even be recorded, its leases expire normally.
+ * - If cluster updates cannot be applied at the start of an iteration, its requests get ERR_UNAVAILABLE, because they
+ *   would be evaluated against stale data.
+ * - If the vector cannot grow, changes are published and replies are delivered early to free space.
+ * - If publishing runs out of memory, replies wait until it succeeds, because a reply guarantees visibility in DNS. */
 #include "core/core.h"
 
 #include <stdlib.h>
@@ -26,14 +24,14 @@
 #include "base/array.h"
 #include "base/must.h"
 
-#define KEPT_MIN    64   /* slots that are there from the beginning and never given back */
-#define KEPT_SPARE  4096 /* more than this is given back after a turn, so that a burst does not stay for ever */
-#define NEWS_BATCH  256  /* taken from the store at once */
-#define WRITES_TURN 1024 /* of requests: with commit, publishing and reply some 10 µs each, 20 while a table grows */
-#define NEWS_TURN   2048 /* of one turn at most: more than its writes, so that it catches up with a slow store */
+#define KEPT_MIN    64   /* Initial and minimum capacity of the effects queue. */
+#define KEPT_SPARE  4096 /* An empty queue shrinks to this capacity after a burst. */
+#define NEWS_BATCH  256  /* Updates fetched per poll of the store. */
+#define WRITES_TURN 1024 /* A write takes about 10 µs from commit to reply, or 20 while a table grows. */
+#define NEWS_TURN   2048 /* Higher than the write limit, so that the backlog of a slow store drains. */
 #define PROBE_BATCH 32
-#define HOSTS_TURN  512 /* instances whose host has other addresses, of a turn: each has its names built again */
-#define RETRY_MS    20  /* after a lack of memory */
+#define HOSTS_TURN  512 /* Host address changes per iteration. Each rebuilds an instance's DNS names. */
+#define RETRY_MS    20  /* Delay after an allocation failure. */
 
 struct core {
     struct core_parts parts;
@@ -43,18 +41,18 @@ struct core {
         void *arg;
     } handlers[CORE_HANDLERS_MAX];
     size_t n_handlers;
-    struct effects kept; /* between steps: replies and refused ops, in order */
-    size_t n_refused;    /* of `kept`, ops that the store did not take */
-    size_t n_writes;     /* ops and changes since the last turn ended */
+    struct effects kept; /* Pending replies and rejected store operations, in order. */
+    size_t n_refused;    /* Number of rejected store operations in `queue`. */
+    size_t n_writes;     /* Store operations and changes in the current iteration. */
     struct store_news news[NEWS_BATCH];
-    size_t news_at, news_n; /* polled, not yet fed */
-    uint64_t *closed;       /* sessions whose end is still to be fed */
+    size_t news_at, news_n; /* Range of `updates` that has not been processed yet. */
+    uint64_t *closed;       /* Closed sessions that still have to be reported to the registry. */
     size_t closed_n, closed_cap;
-    uint64_t retry_ms; /* lease clock: no memory until then; 0: all is well */
-    bool has_changes;  /* since the watchers were woken */
-    bool must_resync;  /* the health plan, or the residents, found no memory for an instance */
-    bool has_work;     /* fed since the last turn, or left over by it */
-    bool is_blind;     /* there was no memory for what others have written: no request can be decided */
+    uint64_t retry_ms; /* Lease clock time to retry after an allocation failure, or 0. */
+    bool has_changes;  /* The changelog has changed since the watchers were last woken. */
+    bool must_resync;  /* The probe scheduler or host resolver missed a change for lack of memory. */
+    bool has_work;     /* core_tick has new events or unfinished work to process. */
+    bool is_blind;     /* Cluster updates failed for lack of memory, so requests must be rejected. */
 };
 
 int core_new(const struct core_parts *parts, const struct core_hooks *hooks, struct core **out)
@@ -81,7 +79,7 @@ void core_free(struct core *c)
         return;
     for (size_t i = 0; i < c->kept.n; i++)
         if (c->kept.items[i].type == EFFECT_REPLY)
-            description_unref(c->kept.items[i].u.reply.desc); /* nobody was left to be told */
+            description_unref(c->kept.items[i].u.reply.desc); /* The reply was never delivered. */
     effects_fini(&c->kept);
     free(c->closed);
     free(c);
@@ -124,7 +122,7 @@ static void short_of_memory(struct core *c, const struct loop_time *t)
     c->retry_ms = t->now_ms + RETRY_MS;
 }
 
-/* A reply names its instance by a description that the next step may free: a reference keeps it. */
+/* Queues a reply. Takes a reference to its instance spec, which the next registry step could otherwise free. */
 static void keep_reply(struct effect *to, const struct effect *from)
 {
     if (to != from)
@@ -133,7 +131,7 @@ static void keep_reply(struct effect *to, const struct effect *from)
         description_ref(to->u.reply.desc);
 }
 
-/* Who asks what of the instance from now on: its probes, and the name of its host. */
+/* Passes a change to the probe scheduler and to host name resolution. */
 static void plan(struct core *c, const struct effect *change, const struct loop_time *t)
 {
     int rc = c->parts.residents != NULL ? residents_effect(c->parts.residents, change, t->mono_ms) : 0;
@@ -143,7 +141,7 @@ static void plan(struct core *c, const struct effect *change, const struct loop_
     }
 }
 
-/* What files define is not in the store, but how it was before a restart is: nobody waits for that. */
+/* Saves the health state of a static instance, so that it survives a restart. The result of the write is ignored. */
 static void note_state(struct core *c, const struct effect *change)
 {
     const struct instance *i = change->u.change.instance;
@@ -157,14 +155,16 @@ static void note_state(struct core *c, const struct effect *change)
         .is_draining = i->is_draining,
         .revision = change->u.change.revision,
     };
-    (void)c->parts.store_vtable->submit(c->parts.store, &op); /* refused: after a restart it begins as `starting` */
+    /* If this fails, the instance is in the `starting` state after a restart. */
+    (void)c->parts.store_vtable->submit(c->parts.store, &op);
 }
 
 void core_forget(struct core *c, const char *service, const char *id)
 {
     struct store_op op = {.kind = STORE_NOTE, .service = service, .id = id, .state = STATE_NONE};
     if (c->parts.store_vtable->is_durable) {
-        (void)c->parts.store_vtable->submit(c->parts.store, &op); /* refused: the next start finds it again */
+        /* If this fails, the next startup finds the obsolete record again. */
+        (void)c->parts.store_vtable->submit(c->parts.store, &op);
         c->has_work = true;
     }
 }
@@ -186,7 +186,7 @@ static void apply_change(struct core *c, const struct effect *x, bool can_wait, 
         c->hooks.log(c->hooks.arg, x);
 }
 
-/* Does a reply tell of what has changed? It comes with the changes. */
+/* Returns whether the effects from index `from` on include a reply, in which case publishing must not be delayed. */
 static bool has_reply(const struct effects *x, size_t from)
 {
     while (from < x->n && x->items[from].type != EFFECT_REPLY)
@@ -194,8 +194,8 @@ static bool has_reply(const struct effects *x, size_t from)
     return from < x->n;
 }
 
-/* Carries out the effects from `from` on, in their order, and moves those that live on to the front. Returns how many
- * ops the store did not take. */
+/* Executes the effects from index `from` on, in order, and leaves only replies and rejected store operations in the
+ * vector. Returns the number of rejected operations. */
 static size_t carry_out(struct core *c, struct effects *x, size_t from, const struct loop_time *t)
 {
     size_t keep = from, refused = 0;
@@ -229,7 +229,7 @@ static size_t carry_out(struct core *c, struct effects *x, size_t from, const st
     return refused;
 }
 
-/* It may have been done all the same; what is said of it is not certain any more. */
+/* Turns a success reply into an error, because a stalled node cannot be sure that the result still holds. */
 static void doubt(struct effect *reply)
 {
     if (reply->u.reply.code != 0)
@@ -238,7 +238,8 @@ static void doubt(struct effect *reply)
     reply->u.reply.text = "this node stalled; the request may or may not have been applied; try again";
 }
 
-/* Publishes, then gives the replies that were there when it began. A hook may feed events: what they add waits. */
+/* Publishes changes, then delivers the queued replies. Replies to events that a handler submits wait for the next
+ * call. */
 static bool give_replies(struct core *c, const struct loop_time *t)
 {
     if (publish_flush(c->parts.publisher, t->now_ms, t->mono_ms) != 0) {
@@ -246,11 +247,11 @@ static bool give_replies(struct core *c, const struct loop_time *t)
         return false;
     }
     size_t n = c->kept.n, left = 0;
-    struct effect_texts *texts = c->kept.texts; /* of these replies; others get a block of their own */
+    struct effect_texts *texts = c->kept.texts; /* Detach these replies' messages; new replies get a new block. */
     c->kept.texts = NULL;
     bool is_outrun = n > 0 && c->hooks.is_outrun != NULL && c->hooks.is_outrun(c->hooks.arg);
     for (size_t i = 0; i < n; i++) {
-        struct effect x = c->kept.items[i]; /* a copy: the hook may make the vector move */
+        struct effect x = c->kept.items[i]; /* Copied, because the handler may reallocate the vector. */
         if (x.type != EFFECT_REPLY) {
             c->kept.items[left++] = x;
             continue;
@@ -266,7 +267,7 @@ static bool give_replies(struct core *c, const struct loop_time *t)
     return true;
 }
 
-/* Room for one more kept effect, if need be by giving out what is there. */
+/* Ensures space for one more queued effect. If the queue cannot grow, delivers the pending replies early. */
 static bool make_room(struct core *c, const struct loop_time *t)
 {
     if (c->kept.n < c->kept.cap)
@@ -298,7 +299,7 @@ static void keep_closed(struct core *c, uint64_t session)
 {
     uint64_t *closed = array_reserve(c->closed, sizeof(*closed), c->closed_n, &c->closed_cap, 16);
     if (closed == NULL)
-        return; /* its leases end at their own time */
+        return; /* The session's leases will expire normally instead of being shortened. */
     c->closed = closed;
     c->closed[c->closed_n++] = session;
 }
@@ -356,12 +357,12 @@ void core_effects(struct core *c, struct effects *x, const struct loop_time *t)
     c->has_work = true;
     (void)carry_out(c, x, 0, t);
     for (size_t i = 0; i < x->n; i++) {
-        must(x->items[i].type == EFFECT_PERSIST); /* nobody asked, so nobody is answered */
+        must(x->items[i].type == EFFECT_PERSIST); /* Without a client request, there are no replies. */
         if (make_room(c, t)) {
             c->kept.items[c->kept.n++] = x->items[i];
             c->n_refused++;
         } else if (feed_refused(c, x->items[i].u.persist.ticket, t) != 0) {
-            short_of_memory(c, t); /* the change is lost, as if it had not been asked for */
+            short_of_memory(c, t); /* The change is dropped. */
         }
     }
     x->n = 0;
@@ -377,11 +378,11 @@ void core_probe_done(struct core *c, uint64_t probe, enum check_status status, c
 {
     struct event ev;
     if (health_done(c->parts.health, probe, status, output, t->now_ms, &ev))
-        core_event(c, &ev, t); /* without memory this result is lost; the next probe brings another */
+        core_event(c, &ev, t); /* If memory runs out, this result is lost until the next probe. */
     c->has_work = true;
 }
 
-/* ── the end of a turn ── */
+/* ── end of an iteration ── */
 
 static bool feed_closed(struct core *c, const struct loop_time *t)
 {
@@ -394,8 +395,8 @@ static bool feed_closed(struct core *c, const struct loop_time *t)
     return true;
 }
 
-/* Ops the store refused when they were submitted. A retry by the registry may be refused again: those wait for the next
- * turn. */
+/* Reports the operations that the store rejected to the registry as failed. If the registry retries one and it is
+ * rejected again, it waits for the next iteration. */
 static bool feed_all_refused(struct core *c, const struct loop_time *t)
 {
     size_t n = c->n_refused;
@@ -411,13 +412,13 @@ static bool feed_all_refused(struct core *c, const struct loop_time *t)
     return true;
 }
 
-/* Nobody waits for what has no ticket, and its outcome changes nothing. */
+/* Returns whether this is the result of an operation without a ticket, which the registry does not track. */
 static bool is_idle(const struct store_news *news)
 {
     return news->ticket == 0 && (news->kind == NEWS_DONE || news->kind == NEWS_FAILED);
 }
 
-/* Feeds at most `max`. True if that is all that the store has to tell. */
+/* Passes at most `max` store updates to the registry. Returns true if none remain. */
 static bool feed_news(struct core *c, size_t max, const struct loop_time *t)
 {
     for (size_t fed = 0; fed < max; fed++) {
@@ -435,7 +436,7 @@ static bool feed_news(struct core *c, size_t max, const struct loop_time *t)
     return false;
 }
 
-/* True if that is all there is. */
+/* Passes a batch of host name resolution results to the registry. Returns true if none remain. */
 static bool feed_hosts(struct core *c, const struct loop_time *t)
 {
     struct event ev;
@@ -456,7 +457,7 @@ static void start_probes(struct core *c, const struct loop_time *t)
         if (c->must_resync)
             short_of_memory(c, t);
     }
-    /* One batch a turn, since a start may be a fork; if more is due core_next_ms says so. */
+    /* Start one batch per iteration, because a probe may fork. core_next_ms reports whether more are due. */
     struct probe_job jobs[PROBE_BATCH];
     size_t n = health_due(c->parts.health, t->now_ms, jobs, PROBE_BATCH);
     for (size_t i = 0; i < n; i++) {
@@ -479,9 +480,9 @@ static void give_back_spare(struct core *c)
 void core_begin(struct core *c, const struct loop_time *t)
 {
     if (!c->parts.store_vtable->is_shared)
-        return; /* what it has to tell changes nothing for the requests to come */
+        return; /* Updates from a standalone store can wait until the end of the iteration. */
     c->is_blind = !feed_news(c, SIZE_MAX, t);
-    c->n_writes = 0; /* of others */
+    c->n_writes = 0; /* Replicated writes do not count towards this iteration's limit. */
 }
 
 void core_turn(struct core *c, const struct loop_time *t)
@@ -490,8 +491,8 @@ void core_turn(struct core *c, const struct loop_time *t)
     c->retry_ms = 0;
     bool is_done = feed_closed(c, t) && feed_all_refused(c, t) && feed_news(c, NEWS_TURN, t) && feed_hosts(c, t);
     if (c->retry_ms == 0 && registry_next_ms(c->parts.registry) <= t->now_ms) {
-        /* One slice, however much the store has finished: leases end in time. If more is due core_next_ms says so. What
-         * it persists in memory is committed in the same turn. */
+        /* Run one batch of timers even if store updates remain, so that leases expire on time; core_next_ms reports
+         * whether more are due. Polling again lets the memory store commit these writes in the same iteration. */
         is_done = feed(c, &(struct event){.type = EVENT_TIME}, t) == 0 && is_done && feed_news(c, NEWS_TURN, t);
     }
     if (!is_done || c->n_refused > 0)
@@ -510,7 +511,7 @@ void core_turn(struct core *c, const struct loop_time *t)
 uint64_t core_next_ms(const struct core *c)
 {
     if (c->retry_ms != 0)
-        return c->retry_ms; /* whatever is due would fail again */
+        return c->retry_ms; /* Memory is short, so any earlier attempt would fail again. */
     struct event news;
     if (c->has_work || (c->parts.residents != NULL && residents_next(c->parts.residents, &news)))
         return 0;

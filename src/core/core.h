@@ -1,11 +1,11 @@
-/* The control plane without a loop: registry, store, publisher, health plan and history joined, so that one thread (or
- * a test on virtual time) drives them all.
+/* Connects the registry, store, publisher, probe scheduler and changelog. The core has no event loop of its own: the
+ * control thread, or a test on virtual time, drives it.
  *
- *     core_begin ──► news of a shared store
- *     core_event ──► registry_step ──► effects ──► store, publisher, health, changes; replies are kept
- *     core_turn  ──► news of the store, deadlines ──► publish_flush ──► replies are given ──► probes to start
+ *     core_begin ──► updates from a cluster store
+ *     core_event ──► registry_step ──► effects ──► store, publisher, scheduler, changelog; replies are queued
+ *     core_tick  ──► store updates, timers ──► publish_flush ──► deliver replies ──► start probes
  *
- * Replies are given only after the flush of their turn: an acknowledged write is visible to the next DNS query. */
+ * Replies are delivered only after publishing, so an acknowledged write is visible to the next DNS query. */
 #ifndef CORE_CORE_H
 #define CORE_CORE_H
 
@@ -28,64 +28,63 @@ typedef void core_reply_fn(void *arg, const struct effect *reply);
 
 struct core_hooks {
     void *arg;
-    /* Start this probe; core_probe_done is called with its result later. From within only with CHECK_NONE: the probe
-     * cannot be made, and is tried again after its interval. */
+    /* Starts a probe, whose result goes to core_probe_done later. The callback may call core_probe_done directly only
+     * with CHECK_NONE, meaning that the probe could not start and is retried after its interval. */
     void (*probe)(void *arg, const struct probe_job *job);
-    /* Changes are in the history: wake the watchers. Once a turn, after the replies. */
+    /* Signals new changelog entries for the watchers. Called at most once per iteration, after the replies. */
     void (*changed)(void *arg);
-    /* One line of log per change of state, registration, expiry; NULL: none. */
+    /* Logs a change such as a registration, state change or expiry. May be NULL. */
     void (*log)(void *arg, const struct effect *change);
-    /* Each EFFECT_CHANGE when it takes effect, quiet ones, too; NULL: none. */
+    /* Receives every EFFECT_CHANGE as it is applied, including those hidden from watchers. May be NULL. */
     void (*change)(void *arg, const struct effect *change);
-    /* Of a shared store; NULL: never. Asked before the replies of a turn are given, of which each success then becomes
-     * ERR_UNAVAILABLE: the turn has taken so long (a process that was stopped) that what it began with is too old to
-     * promise anything. */
+    /* Called before replies are delivered. Returns true if the iteration took so long (for example, the process was
+     * stopped) that the cluster replica may be stale. Successful replies then become ERR_UNAVAILABLE. May be NULL. */
     bool (*is_outrun)(void *arg);
 };
 
-struct core_parts { /* borrowed for the core's life */
+struct core_parts { /* All members are borrowed and must outlive the core. */
     struct registry *registry;
     struct publisher *publisher;
     struct health *health;
-    struct residents *residents; /* NULL: host names of instances are not resolved */
+    struct residents *residents; /* If NULL, host names of instances are not resolved. */
     struct changes *changes;
     const struct store_vtable *store_vtable;
     struct store *store;
 };
 
-/* ERR_NOMEM. Frees none of its parts. */
+/* Creates a core, or returns ERR_NOMEM. core_free does not free the dependencies. */
 int core_new(const struct core_parts *parts, const struct core_hooks *hooks, struct core **out) MUST_CHECK;
 void core_free(struct core *c);
 /* Registers one of at most CORE_HANDLERS_MAX reply handlers. Returns the tag that the caller must OR into
  * event.request; the first tag is 0. `arg` must stay valid while the core processes events. */
 uint64_t core_add_reply_handler(struct core *c, core_reply_fn *fn, void *arg);
-/* The beginning of a loop turn, before any request of it is fed: takes all that a shared store has to tell, because
- * that may be that nothing can be promised. How much it is in a turn is the store's to bound. Does nothing with other
- * stores. */
+/* Starts an event loop iteration; call it before submitting requests. Applies all updates from a cluster store, because
+ * one of them may pause the registry. The store limits their number. Does nothing in standalone mode. */
 void core_begin(struct core *c, const struct loop_time *t);
-/* Feeds an event; its reply (ERR_UNAVAILABLE if memory is short) comes at the end of the turn. */
+/* Submits an event. core_tick delivers the reply, which is ERR_UNAVAILABLE if memory ran out. */
 void core_event(struct core *c, const struct event *ev, const struct loop_time *t);
-/* The same for n renewals, faster than one by one. */
+/* Submits a batch of renewals. This is faster than calling core_event for each. */
 void core_renewals(struct core *c, struct event *renewals, size_t n, const struct loop_time *t);
-/* The turn has as many changes as it can carry through in about ten milliseconds; further requests should wait for the
- * next one. Never true right after core_turn. */
+/* Returns true once this event loop iteration has about 10 ms worth of writes. Further requests should then wait for
+ * the next iteration. Always false right after core_tick. */
 bool core_is_full(const struct core *c);
-/* registry_restore, before the first turn: what it brings back is published and probed, and is no change that anybody
- * is told of. Errors as there. */
+/* Calls registry_restore before the first iteration and returns its result. The instance is published and probed, but
+ * not logged or reported to watchers. */
 int core_restore(struct core *c, const struct store_record *rec, const struct loop_time *t) MUST_CHECK;
-/* No file defines this instance any more: the store's note of how it was goes. */
+/* Deletes the saved health state of a static instance that no file defines any more. */
 void core_forget(struct core *c, const char *service, const char *id);
-/* Effects of registry_configure and registry_reserve are carried out by this. */
+/* Executes and clears the effects of direct registry calls, such as registry_configure and registry_reserve. */
 void core_effects(struct core *c, struct effects *x, const struct loop_time *t);
+/* Submits the result of a probe. CHECK_NONE means that the probe could not start. */
 void core_probe_done(struct core *c, uint64_t probe, enum check_status status, const char *output,
                      const struct loop_time *t);
-/* The end of a loop turn: news of the store, one slice of deadlines, publication, replies, the watchers, probes to
- * start. */
+/* Ends an event loop iteration: processes store updates and one batch of timers, publishes the changes, delivers the
+ * replies, wakes the watchers and starts the probes that are due. */
 void core_turn(struct core *c, const struct loop_time *t);
-/* Lease clock: when core_turn has work without an event; 0: at once; UINT64_MAX: none. */
+/* Returns the lease clock time at which core_tick next has work: 0 for immediately, or UINT64_MAX for never. */
 uint64_t core_next_ms(const struct core *c);
 const struct core_parts *core_parts(const struct core *c);
-/* All that was asked is done and replied, and nothing is on its way to the store, which may be exchanged then. */
+/* Returns true if no reply or store operation is pending. Only then may core_set_store replace the store. */
 bool core_is_settled(const struct core *c);
 void core_set_store(struct core *c, const struct store_vtable *vtable, struct store *store);
 

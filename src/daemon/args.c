@@ -1,5 +1,5 @@
-/* The command line as a table: a row is an option, its help, and what it does. Short forms of configuration keys
- * (--dns) are rows that name the key; like -o they are applied after the file, in the order given. */
+/* One table defines the command-line options and their help texts. Shortcuts such as --dns set a configuration key.
+ * Like -o, they are applied after the file, in command-line order. */
 #include "config.h" /* _GNU_SOURCE */
 
 #include "daemon/args.h"
@@ -14,9 +14,9 @@
 
 struct row {
     const char *name;
-    char letter;     /* 0: none */
-    const char *arg; /* NULL: takes none */
-    const char *key; /* a configuration key that it sets */
+    char letter;     /* short option, or 0 if there is none */
+    const char *arg; /* argument name for --help, or NULL if the option takes no argument */
+    const char *key; /* configuration key that the option sets, or NULL */
     const char *help;
 };
 
@@ -58,7 +58,7 @@ static const struct row rows[ROWS] = {
     [ROW_HELP] = {"help", 'h', NULL, NULL, "print this help"},
 };
 
-#define LETTERLESS 256 /* getopt_long's value of row i is LETTERLESS + i, letter or not */
+#define LETTERLESS 256 /* getopt_long returns LONG_OPTION_BASE + i for the long form of rows[i] */
 
 void options_help(FILE *to)
 {
@@ -77,7 +77,7 @@ void options_help(FILE *to)
     fprintf(to, "\nManual: rollcalld(8), rollcalld.conf(5). Command-line client: rollcall(1).\n");
 }
 
-/* "section.key=value": the key is what follows the last dot before the '=', so that a section may be "service web". */
+/* Adds an override. "section.key" is split at the last dot, so that the section may have a name ("service web"). */
 static int add_override(struct options *o, const char *key, size_t key_len, const char *value, struct err *e)
 {
     size_t n = o->source.n_overrides;
@@ -147,7 +147,7 @@ static int take(struct options *o, size_t row, const char *arg, struct err *e)
     }
 }
 
-/* The row of what getopt_long returned; ROWS: none. */
+/* Maps a return value of getopt_long to an index in `rows`, or to ROWS if it is unknown. */
 static size_t row_of(int value)
 {
     for (size_t i = 0; i < ROWS; i++)
@@ -159,7 +159,7 @@ static size_t row_of(int value)
 int options_parse(int argc, char **argv, struct options *out, struct err *e)
 {
     struct option longs[ROWS + 1] = {0};
-    char shorts[2 * ROWS + 2] = ":"; /* errors are told by us */
+    char shorts[2 * ROWS + 2] = ":"; /* The leading colon suppresses getopt's own error messages. */
     size_t n = 1;
     for (size_t i = 0; i < ROWS; i++) {
         longs[i] = (struct option){

@@ -14,18 +14,19 @@ enum options_action { OPTIONS_RUN, OPTIONS_TEST, OPTIONS_VERSION, OPTIONS_HELP }
 
 struct options {
     enum options_action action;
-    int ready_fd; /* -1: none */
+    int ready_fd; /* descriptor from --ready-fd, or -1 */
     bool is_file_given;
-    bool replaces; /* the running server */
+    bool replaces; /* --replace: take over from the running server */
     bool is_background;
     struct config_source source; /* points into this struct and into argv */
     struct config_override overrides[OPTIONS_OVERRIDES_MAX];
-    char *texts[OPTIONS_OVERRIDES_MAX]; /* owned: copies that the overrides point to */
+    char *texts[OPTIONS_OVERRIDES_MAX]; /* owned copies of the section and key names in `overrides` */
 };
 
-/* ERR_BADARG with a text for the user. */
+/* Parses the command line. Returns 0, ERR_BADARG or ERR_NOMEM. Call options_fini in every case. */
 int options_parse(int argc, char **argv, struct options *out, struct err *e) MUST_CHECK;
 void options_fini(struct options *o);
+/* Prints the --help text. */
 void options_help(FILE *to);
 
 #endif

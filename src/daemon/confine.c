@@ -1,4 +1,4 @@
-/* From here on the server can do little: root is given up, then most system calls. What needs more was done before. */
+/* Drops root privileges and then restricts system calls. All privileged setup must be complete by this point. */
 #include "config.h" /* _GNU_SOURCE */
 
 #include "daemon/server.h"
@@ -30,7 +30,7 @@ bool server_runs_programs(const struct config *c)
     return c->n_scripts > 0 || i < notify_config_count(c);
 }
 
-/* A library that makes an unusual call, or a kernel without filters, is no reason to have no name server. */
+/* A failure only logs a warning, because missing seccomp support should not prevent the server from serving DNS. */
 static void enter_sandbox(struct server *s)
 {
     const struct config *c = s->inputs->config;

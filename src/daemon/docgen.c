@@ -1,9 +1,10 @@
-/* Writes the documents that are generated from the tables of options, of HTTP's routes and of metrics:
+/* Generates documentation from the tables of options, HTTP routes and metrics:
  *
- *     docgen sample             the commented sample, to standard output
- *     docgen man FILE           FILE, with the text between its two markers written anew, to standard output
+ *     docgen sample             prints the commented sample configuration
+ *     docgen man FILE           prints FILE with the text between its markers regenerated
  *
- * Run by `make documents`; not installed. A test compares what is in the repository with what this would write. */
+ * `make documents` runs this program, which is not installed. A test checks that the committed files match its
+ * output. */
 #include <stdio.h>
 #include <string.h>
 

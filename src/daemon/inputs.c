@@ -1,5 +1,5 @@
-/* Reads one file after the other; the first that is wrong ends it, with its own text. Scripts are made ready once for
- * the sake of the errors: a user that does not exist is found by -t, too. */
+/* Loads the files in sequence and stops at the first error. The script table is built and discarded here only to
+ * validate it, so that -t also detects an unknown user. */
 #include "config.h" /* _GNU_SOURCE */
 
 #include "daemon/inputs.h"
@@ -20,8 +20,8 @@ static int check_scripts(const struct config *c, struct err *e)
     return rc;
 }
 
-/* Who is started by root need not stay it. But the files of --dev are a developer's, and only root can run scripts as
- * others. */
+/* Sets [server] user to the default, so that a server started by root drops its privileges. Skipped with --dev, whose
+ * files belong to the developer, and if a script has its own user, because only root can switch users. */
 static int default_user(struct config *c, bool is_dev, struct err *e)
 {
     const char *user = !is_dev ? privileges_default_user() : NULL;

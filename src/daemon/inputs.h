@@ -1,5 +1,5 @@
-/* Everything that is read from files: configuration, zone files, password, tokens. Read whole or not at all, at start,
- * by -t and on reload, so that what -t accepts is what a start or a reload accepts. */
+/* All data read from files: configuration, zone files, password and tokens. Startup, reload and -t use the same
+ * all-or-nothing loader, so they accept the same files. */
 #ifndef DAEMON_INPUTS_H
 #define DAEMON_INPUTS_H
 
@@ -13,8 +13,8 @@ struct inputs {
     struct module_files files;
 };
 
-/* On failure nothing is left to free. */
+/* Loads and validates all files. Returns 0 or ERR_*. On failure there is nothing to free. */
 int inputs_load(const struct config_source *src, struct inputs **out, struct err *e) MUST_CHECK;
-void inputs_free(struct inputs *in); /* NULL is allowed */
+void inputs_free(struct inputs *in); /* accepts NULL */
 
 #endif

@@ -1,5 +1,5 @@
-/* rollcalld: arguments, files, log; then the server until a signal. Exit status: 0, 1 (it cannot run), 2 (usage), 3
- * (another process has its place in the cluster). */
+/* Entry point of rollcalld: parses the arguments, loads the files, opens the log and runs the server until a signal.
+ * Exit status: 0 success, 1 failure, 2 usage error, 3 another process joined the cluster under this node's name. */
 #include "config.h" /* _GNU_SOURCE */
 
 #include <stdio.h>
@@ -51,11 +51,11 @@ static int run(const struct options *o, struct inputs *in)
         log_event(LOG_LEVEL_ERROR, "start_failed", "reason", e.text, NULL);
     server_stop(&s);
     if (FREES_AT_EXIT)
-        server_free(&s); /* seconds at a million instances, for what the kernel takes back at once */
+        server_free(&s); /* Optional: freeing a million instances takes seconds, and exit reclaims them anyway. */
     if (rc == 0)
         log_event(LOG_LEVEL_INFO, "stopped", NULL);
     if (s.env.stop == STOP_SUPERSEDED)
-        return EXIT_SUPERSEDED; /* to start again would take the place back, and so on */
+        return EXIT_SUPERSEDED; /* Must not trigger a restart, or the two processes would keep evicting each other. */
     return rc == 0 && s.env.stop != STOP_FAILED ? EXIT_SUCCESS : EXIT_FAILURE;
 }
 

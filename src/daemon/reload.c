@@ -1,8 +1,8 @@
-/* Making a configuration hold, at start and while running.
+/* Applies a configuration at startup and on reload.
  *
- * A reload reads everything before it changes anything; what is wrong in a file is said in one log line and nothing has
- * happened. What can still fail then is memory (or a user of a script): the steps are then taken back by applying the
- * old inputs again. Options that need a restart are named and keep their old value. */
+ * A reload reads all files before it changes anything, so an invalid file only produces a log message. Applying the
+ * configuration can still fail on memory allocation or on a script's user; the old one is then reapplied as a rollback.
+ * Changed options that need a restart are logged and keep their old values. */
 #include "config.h" /* _GNU_SOURCE */
 
 #include <stdlib.h>
@@ -15,13 +15,13 @@
 #include "forward/io/module.h"
 #include "sys/sd_notify.h"
 
-/* Without ns_address the name servers of a domain are at the addresses that are really listened on. */
+/* Addresses of the name server ns.DOMAIN: [dns] ns_address, or by default the bound listening addresses. */
 struct ns_addresses {
     uint8_t v4[CONFIG_LIST_MAX][4], v6[CONFIG_LIST_MAX][16];
     size_t n_v4, n_v6;
 };
 
-/* The same address with another port. */
+/* Returns true if an earlier DNS listener has the same IP address as listener `i`. */
 static bool is_listened_before(const struct sockets *s, size_t i)
 {
     for (size_t k = 0; k < i; k++)
@@ -43,7 +43,7 @@ static void ns_of_sockets(const struct sockets *s, struct ns_addresses *out)
     }
 }
 
-/* Resolvers that are to be sent here by a delegation need the address. */
+/* Warns about each domain whose name server has no address, because resolvers that follow a delegation need one. */
 static void warn_of_ns(const struct names *n)
 {
     for (size_t i = 0; i < n->n_domains; i++) {
@@ -133,7 +133,7 @@ void server_registry_options(const struct server *s, const struct config *c, str
     out->lease_slack_ms = out->is_shared ? etcd_config(s->first->config)->freshness_ms : 0;
 }
 
-/* Policies, sections and reserved names; each step's effects are carried out before the next one. */
+/* Applies the policies, [service] sections and reserved names. The effects of each step run before the next step. */
 static int apply_registry(struct server *s, const struct inputs *in)
 {
     const struct config *c = in->config;
@@ -182,7 +182,8 @@ int server_apply(struct server *s, const struct inputs *in, struct err *e)
 static int read_and_apply(struct server *s, struct err *e)
 {
     struct inputs *next;
-    if (publish_behind_since_ms(s->env.publisher) != 0) /* a whole world more that could not be freed */
+    /* While publishing is stalled, a reload would create another complete snapshot that could not be freed. */
+    if (publish_behind_since_ms(s->env.publisher) != 0)
         return err_set(e, ERR_UNAVAILABLE, "cannot publish DNS changes: a worker thread is stalled");
     struct buf fixed;
     int rc = inputs_load(&s->source, &next, e);
@@ -193,7 +194,7 @@ static int read_and_apply(struct server *s, struct err *e)
         struct err ignored;
         if (server_apply(s, s->inputs, &ignored) != 0) {
             log_event(LOG_LEVEL_ERROR, "reload_rollback_failed", "reason", ignored.text, NULL);
-            return rc; /* `next` may be in use */
+            return rc; /* Leak `next`, because parts of it may still be in use. */
         }
         inputs_free(next);
         return rc;

@@ -25,9 +25,9 @@
 #include "sys/random.h"
 #include "sys/sd_notify.h"
 
-#define PROBE_FILES       2     /* of one probe: a script's pipe and process, or a second address that is tried */
-#define KEPT_PROBES_MAX   16384 /* connections kept between probes */
-#define FILES_BESIDE      512   /* descriptors beside connections and probes */
+#define PROBE_FILES       2     /* descriptors per probe: a script's pipe and pidfd, or sockets for two addresses */
+#define KEPT_PROBES_MAX   16384 /* maximum number of connections kept open between probes */
+#define FILES_BESIDE      512   /* descriptors reserved for uses other than connections and probes */
 #define HOST_NAME_MAX_LEN 256
 
 static unsigned usable_cores(void)
@@ -108,9 +108,9 @@ static void on_reload_signal(struct ev_loop *loop, struct ev_signal *w, int even
     server_reload(w->data);
 }
 
-/* ── start ── */
+/* ── startup ── */
 
-/* How many workers are wanted, and room for their descriptors. */
+/* Determines the number of workers and raises the descriptor limit to fit the configuration. */
 static void size_up(struct server *s)
 {
     const struct config *c = s->inputs->config;
@@ -120,7 +120,7 @@ static void size_up(struct server *s)
                       (uint64_t)s->env.n_workers * c->dns.tcp_clients +
                       PROBE_FILES * (uint64_t)health_config(c)->max_probes;
     uint64_t have = privileges_raise_files(wanted + KEPT_PROBES_MAX);
-    /* Few servers have all the clients that they allow, so what is short is shared. */
+    /* If descriptors are scarce, idle probe connections may use half, because few servers reach their client limits. */
     s->env.max_probe_connections =
         have >= wanted + KEPT_PROBES_MAX || have / 2 > KEPT_PROBES_MAX ? KEPT_PROBES_MAX : have / 2;
     if (have < wanted) {
@@ -141,7 +141,7 @@ static int set_id(struct server *s)
     return s->id != NULL ? 0 : ERR_NOMEM;
 }
 
-/* The pure parts and what joins them. */
+/* Creates the components that do no I/O, and the core that connects them. */
 static int make_core(struct server *s)
 {
     const struct config *c = s->inputs->config;
@@ -150,7 +150,7 @@ static int make_core(struct server *s)
     struct registry_options options;
     server_registry_options(s, c, &options);
     if (revision == 0 && !s->env.store_vtable->is_shared)
-        revision = s->env.time->wall_us; /* grows from run to run though nothing is kept */
+        revision = s->env.time->wall_us; /* keeps revisions increasing across restarts without a durable store */
     if (s->predecessor.fd >= 0) {
         s->registry_id = s->predecessor.registry_id;
         revision = revision > s->predecessor.revision ? revision : s->predecessor.revision;
@@ -271,11 +271,12 @@ int server_start(struct server *s, const struct config_source *src, struct input
     if (rc == 0)
         rc = make_parts(s, e);
     if (rc == 0) {
-        core_turn(s->env.core, s->env.time); /* the first publication, before the first question */
+        core_turn(s->env.core, s->env.time); /* publish a snapshot before the first query arrives */
         watch_signals(s);
     }
     if (rc == 0 && replaces)
-        server_pause(s, true); /* until nobody else answers DNS: who has a reply finds what it promised */
+        /* Accept no writes while the old process still serves DNS, because its responses would not reflect them. */
+        server_pause(s, true);
     else if (rc == 0)
         rc = server_start_workers(s, e);
     if (rc != 0 && e->text[0] == '\0')
@@ -295,7 +296,7 @@ bool server_join(struct server *s)
     return s->env.stop == STOP_NONE;
 }
 
-/* For whoever started it and wants to know where it answers. */
+/* Writes the listening addresses and the PID as JSON to the --ready-fd descriptor, and closes it. */
 static void tell_listeners(const struct server *s, int fd)
 {
     struct buf text;
@@ -339,12 +340,12 @@ void server_run(struct server *s)
 {
     turn_begin(s->env.turn);
     ev_run(s->env.loop, 0);
-    on_turn_end(s); /* replies that the signal found half-way */
+    on_turn_end(s); /* Finish the interrupted iteration, so that pending replies are sent. */
     if (s->env.stop != STOP_REPLACED)
         supervisor_tell("STOPPING=1");
 }
 
-/* ── end ── */
+/* ── shutdown ── */
 
 void server_leave(struct server *s)
 {
@@ -355,7 +356,7 @@ void server_leave(struct server *s)
         ev_run(s->env.loop, 0); /* a second signal also ends this wait */
 }
 
-/* The end has begun: to be told so again must not make it an unclean one. */
+/* Ignores signals during shutdown, so that a repeated signal cannot cause an unclean exit. */
 static void ignore_signals(void)
 {
     signal(SIGTERM, SIG_IGN);
@@ -369,7 +370,7 @@ void server_stop(struct server *s)
     successor_stop(s);
     modules_stop(&s->modules);
     resolver_free(s->env.resolver);
-    sockets_close(&s->sockets); /* before the store, which may wait for its disk: who connects is to go elsewhere */
+    sockets_close(&s->sockets); /* Closing the store may block on disk, so first let new clients fail over. */
     server_store_close(s);
 }
 
@@ -382,7 +383,7 @@ void server_free(struct server *s)
     publisher_free(s->env.publisher);
     registry_free(s->env.registry);
     modules_free(&s->modules);
-    hosts_free(s->env.hosts); /* those who followed names are gone */
+    hosts_free(s->env.hosts); /* must come after its subscribers have been freed */
     answers_free(s->env.answers);
     turn_free(s->env.turn);
     if (s->env.loop != NULL)

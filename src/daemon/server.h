@@ -19,19 +19,19 @@ struct server {
     struct modules modules;
     struct config_source source; /* borrowed; read again on reload */
     struct inputs *inputs;       /* the current configuration */
-    struct inputs *first;        /* the initial one, for options that a reload cannot change */
+    struct inputs *first;        /* the startup configuration, for options that a reload cannot change */
     struct sockets sockets;
     struct predecessor predecessor;
     struct successor successor;
     struct ev_signal on_term, on_int, on_hup;
-    char *id; /* for CHAOS queries */
+    char *id; /* server name returned for CHAOS queries */
 
     struct health *health;
     struct residents *residents;
     struct changes *changes;
     char *store_path;
     uint64_t registry_id; /* used if the store has no ID of its own */
-    struct list notes;    /* saved health states, from server_store_load until server_store_presume */
+    struct list notes;    /* held from server_store_load until server_restore_health */
 
     uint64_t started_ms, reloads, failed_reloads;
     bool runs_no_programs; /* The sandbox forbids exec, because no program was configured at startup. */
@@ -43,6 +43,7 @@ struct server {
  * caller must call server_stop even after a failure. */
 int server_start(struct server *s, const struct config_source *src, struct inputs *in, bool replaces,
                  struct err *e) MUST_CHECK;
+/* Opens the remaining DNS sockets and starts the modules of MODULE_STAGE_DNS. */
 int server_start_workers(struct server *s, struct err *e) MUST_CHECK;
 /* Waits for the initial state from etcd, if any. Returns false if the server must shut down instead. */
 bool server_join(struct server *s);
@@ -59,16 +60,19 @@ void server_free(struct server *s);  /* frees the memory, after server_stop */
 void server_reload(struct server *s);
 /* Applies the options that can fail, at startup and on reload. */
 int server_apply(struct server *s, const struct inputs *in, struct err *e) MUST_CHECK;
+/* Derives the registry's options from `c` and the store type. `out` points into `c`. */
 void server_registry_options(const struct server *s, const struct config *c, struct registry_options *out);
 
 /* ── confine.c ── */
 
+/* Returns true if the configuration has a script, or a notifier that runs a program. */
 bool server_runs_programs(const struct config *c);
 int server_confine(struct server *s, struct err *e) MUST_CHECK; /* drops privileges and enters the sandbox */
 
 /* ── storage.c, in calling order ── */
 
 int server_store_find(struct server *s) MUST_CHECK; /* selects the store and creates its directory, still as root */
+/* Open the store, after the old process (if any) has released it, and load its contents into the registry. */
 int server_store_open(struct server *s, struct err *e) MUST_CHECK;
 int server_store_load(struct server *s, struct err *e) MUST_CHECK;
 void server_store_presume(struct server *s); /* restores the health of static instances once they are all loaded */
@@ -79,7 +83,7 @@ void server_store_free(struct server *s);
 
 /* Opens the listening sockets, reusing those of systemd and of the old process. */
 int server_open_sockets(struct server *s, bool replaces, struct err *e) MUST_CHECK;
-/* After server_join: relieves the old process, if any, and starts to accept upgrade requests. */
+/* After server_join: takes over from the old process, if any, and starts to accept upgrade requests. */
 int server_take_over(struct server *s, struct err *e) MUST_CHECK;
 /* While the server is paused, it serves only DNS and no lease expires. */
 void server_pause(struct server *s, bool is_paused);
@@ -89,7 +93,7 @@ void server_store_discard(char **path);
 int server_store_carry(struct store *from, struct store *to, struct err *e) MUST_CHECK; /* copies key-value state */
 void server_store_mend(struct server *s); /* rewrites a store that a failed new process may have changed */
 /* Transfer the remaining lease times and the resolver cache. The caller closes the FILE, which is NULL if memory is
- * exhausted. The readers take ownership of `fd`; server_hosts_take accepts -1. */
+ * exhausted. The readers take ownership of `fd`; server_hosts_read accepts -1. */
 FILE *server_leases_write(const struct server *s);
 void server_leases_take(struct server *s, int fd);
 FILE *server_hosts_write(const struct server *s);
@@ -98,6 +102,7 @@ void server_hosts_take(struct server *s, int fd);
 /* ── metrics.c ── */
 
 extern const struct metric_table process_metrics, domain_metrics;
+/* Emits the metrics of the process and of all features. `env` is the server's struct module_env. */
 void server_collect(void *env, struct metric_sink *sink);
 
 #endif

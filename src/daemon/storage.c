@@ -1,7 +1,7 @@
-/* The store of the server: which one, where its file is, and taking back what it holds.
+/* Selects and opens the server's store, and restores the registry from it.
  *
- * What can go wrong: the file is not to be had, damaged, or holds what is no instance. Then the server does not start,
- * because a registry that forgot something would be believed. */
+ * The server refuses to start if the file is inaccessible, is corrupt or contains an invalid instance, because clients
+ * would treat an incomplete registry as authoritative. */
 #include "config.h" /* _GNU_SOURCE */
 
 #include "daemon/server.h"
@@ -24,7 +24,7 @@
 
 #define SAVED_IN "/tmp/rollcalld-XXXXXX"
 
-/* The file of a store that has one: as configured, or in the state directory. NULL: no memory. */
+/* Returns the allocated path of the store file, by default in the state directory, or NULL if out of memory. */
 static char *store_path(const struct config *c)
 {
     char *path;
@@ -61,10 +61,10 @@ void server_store_close(struct server *s)
         s->env.store_vtable->close(s->env.store);
 }
 
-/* Those that the store has notes of, until the files that define them are read. */
+/* The stored health state of a static instance, held until the service files have been loaded. */
 struct note {
     struct list link;
-    struct store_record record; /* names in `names` */
+    struct store_record record; /* record.service and record.id point into `names` */
     char names[];
 };
 
@@ -137,7 +137,7 @@ int server_store_carry(struct store *from, struct store *to, struct err *e)
     return from->vtable->kept(from, carry_one, to, e);
 }
 
-/* What a server that keeps nothing has written for this one. */
+/* Loads the temporary file in which an old process with a memory store has saved its registry. */
 static int load_saved(struct server *s, struct restored *r, struct err *e)
 {
     struct store *store;
@@ -156,7 +156,7 @@ int server_store_load(struct server *s, struct err *e)
     struct restored r = {.server = s};
     uint64_t begin_ms = clock_mono_ms();
     if (s->env.store_vtable->is_shared)
-        return 0; /* its contents arrive as store updates */
+        return 0; /* The contents of a shared store arrive later, as store updates. */
     int rc = s->predecessor.saved[0] != '\0' ? load_saved(s, &r, e)
                                              : s->env.store_vtable->load(s->env.store, restore_one, &r, e);
     if (rc == 0 && s->predecessor.fd >= 0 && s->predecessor.leases >= 0)
@@ -169,14 +169,14 @@ int server_store_load(struct server *s, struct err *e)
     return rc;
 }
 
-/* ── for the process that goes on ── */
+/* ── saving the registry for a graceful upgrade ── */
 
 struct saving {
     struct store *store;
     size_t n_waiting;
 };
 
-/* Waits until some of it is written. */
+/* Collects completed writes, or sleeps for 1 ms if there are none. Returns ERR_IO if a write has failed. */
 static int take_news(struct saving *to)
 {
     const struct timespec moment = {.tv_nsec = 1000000};
@@ -196,7 +196,7 @@ static int save_one(const struct store_op *op, void *arg)
     struct saving *to = arg;
     int rc;
     while ((rc = store_sqlite.submit(to->store, op)) == ERR_UNAVAILABLE && (rc = take_news(to)) == 0) {
-        /* it has too much to write already */
+        /* The store's write queue is full, so retry. */
     }
     to->n_waiting += rc == 0;
     return rc;

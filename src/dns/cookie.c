@@ -1,10 +1,9 @@
-/* A server cookie is version, time, and a keyed hash over these, the client's part and its address (RFC 9018 section
- * 4):
+/* A server cookie consists of a version, a timestamp and a keyed hash (RFC 9018 section 4):
  *
- *     │ client's part, 8 │ 1 │ 0 0 0 │ time, 4 │ hash, 8 │
- *     └─────────── hashed, with the address ───┘
+ *     │ client cookie, 8 │ 1 │ 0 0 0 │ time, 4 │ hash, 8 │
+ *     └──── hashed with the client address ────┘
  *
- * So nothing is kept of a client. What can be wrong with a cookie makes it no cookie, never an error. */
+ * The server keeps no per-client state. An invalid server cookie is treated as absent, not as an error. */
 #include "dns/cookie.h"
 
 #include <string.h>
@@ -14,9 +13,9 @@
 #include "dns/wire.h"
 
 #define VERSION    1
-#define HASHED_LEN 16   /* of the cookie */
-#define AGE_MAX_S  3600 /* section 4.3 */
-#define AHEAD_S    300  /* clocks of servers that share a secret may differ */
+#define HASHED_LEN 16   /* Leading bytes of the cookie that the hash covers. */
+#define AGE_MAX_S  3600 /* RFC 9018 section 4.3 */
+#define AHEAD_S    300  /* Allowed clock skew between servers that share a secret. */
 
 /* ── SipHash-2-4 (Aumasson and Bernstein, 2012) ── */
 
@@ -59,7 +58,8 @@ static inline void sip_word(struct sip *s, uint64_t word)
 
 /* ── cookies ── */
 
-/* Of the cookie up to the hash, and the address; the last word has what is left over, and the length of it all. */
+/* Computes SipHash over the first HASHED_LEN bytes of the cookie and the client address. The final input word holds the
+ * remaining bytes and the total length. */
 static uint64_t cookie_hash(const struct cookie_client *c, size_t secret, const uint8_t cookie[HASHED_LEN])
 {
     const uint8_t *key = c->cookies->secrets.bytes[secret];
@@ -98,7 +98,7 @@ void cookie_write_option(const struct cookie_client *c, const uint8_t client_par
 
 bool cookie_is_valid(const struct cookie_client *c, const uint8_t cookie[COOKIE_LEN])
 {
-    int32_t age_s = (int32_t)(c->cookies->now_s - wire_get32(cookie + 12)); /* RFC 1982: times go round */
+    int32_t age_s = (int32_t)(c->cookies->now_s - wire_get32(cookie + 12)); /* RFC 1982 serial arithmetic */
     if (cookie[8] != VERSION || age_s > AGE_MAX_S || age_s < -AHEAD_S)
         return false;
     for (size_t i = 0; i < c->cookies->secrets.n; i++)
@@ -107,9 +107,9 @@ bool cookie_is_valid(const struct cookie_client *c, const uint8_t cookie[COOKIE_
     return false;
 }
 
-/* ── the file of secrets ── */
+/* ── secrets file ── */
 
-/* The text behind the secret; NULL: there is none at its beginning. */
+/* Parses the secret at the start of `text`. Returns the rest of the string, or NULL if the secret is invalid. */
 static const char *read_secret(const char *text, uint8_t out[COOKIE_SECRET_LEN])
 {
     for (size_t i = 0; i < COOKIE_SECRET_LEN; i++, text += 2) {

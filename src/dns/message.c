@@ -1,7 +1,5 @@
-/* Messages as text, by ldns, which knows how each type of record is written. The frame around the records is written
- * here, because dig's has the status in front and no times of a query that was never sent.
- *
- * What can go wrong: bytes that are no message, and memory. */
+/* ldns formats the records. The header and section titles are written here, to show the status first as dig does and to
+ * omit the timing of a query that was never sent. */
 #include "dns/message.h"
 
 #include <ldns/ldns.h>
@@ -16,7 +14,7 @@ uint16_t message_type(const char *name)
     return (uint16_t)ldns_get_rr_type_by_name(name);
 }
 
-/* The text is the library's, to be freed. */
+/* Appends and frees a string that ldns allocated. NULL means that ldns ran out of memory. */
 static void put(struct buf *out, char *text)
 {
     if (text == NULL)
@@ -32,7 +30,7 @@ static void write_head(const ldns_pkt *p, const char *rcode, struct buf *out)
                ldns_pkt_aa(p) ? " aa" : "", ldns_pkt_tc(p) ? " tc" : "", ldns_pkt_rd(p) ? " rd" : "",
                ldns_pkt_ra(p) ? " ra" : "", ldns_pkt_ad(p) ? " ad" : "", ldns_pkt_cd(p) ? " cd" : "");
     buf_printf(out, " QUERY: %u, ANSWER: %u, AUTHORITY: %u, ADDITIONAL: %u\n", ldns_pkt_qdcount(p), ldns_pkt_ancount(p),
-               ldns_pkt_nscount(p), ldns_pkt_arcount(p) + ldns_pkt_edns(p)); /* OPT is one, too */
+               ldns_pkt_nscount(p), ldns_pkt_arcount(p) + ldns_pkt_edns(p)); /* ldns does not count the OPT record. */
 }
 
 static void write_section(const char *name, const ldns_rr_list *records, struct buf *out)
@@ -55,7 +53,7 @@ static void name_rcode(const ldns_pkt *p, char out[MESSAGE_RCODE_MAX])
     free(text);
 }
 
-/* The Extended DNS Errors among the options of OPT. */
+/* Appends the Extended DNS Errors from the OPT record. */
 static void write_reason(const ldns_pkt *p, struct buf *out)
 {
     const ldns_rdf *data = ldns_pkt_edns_data(p);

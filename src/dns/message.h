@@ -1,4 +1,4 @@
-/* A DNS message as people read it: in the words of dig. Not for the query path. */
+/* Formats DNS messages in the style of dig. Not for use on the query path. */
 #ifndef DNS_MESSAGE_H
 #define DNS_MESSAGE_H
 
@@ -8,12 +8,12 @@
 #include "base/buf.h"
 #include "base/err.h"
 
-/* "AAAA" in any case, or "TYPE65"; 0: there is no such type. */
+/* Converts a case-insensitive type name, such as "AAAA" or "TYPE65", to its number. Returns 0 if it is unknown. */
 uint16_t message_type(const char *name);
-/* "NOERROR", "NXDOMAIN", ... of a response that message_text takes. */
+/* Buffer size for an RCODE name such as "NXDOMAIN". */
 #define MESSAGE_RCODE_MAX 16
-/* Appends header, sections and what OPT says; to `reason`, which is empty, the text of Extended DNS Errors (RFC 8914):
- * why the answer is as it is. ERR_BADARG: this is no message. ERR_NOMEM. */
+/* Appends the header, EDNS data and sections of a response to `out`. Writes its Extended DNS Errors (RFC 8914) to
+ * `reason`, which must be empty. Returns ERR_BADARG for a malformed message, or ERR_NOMEM. */
 int message_text(const uint8_t *wire, size_t len, struct buf *out, struct buf *reason,
                  char rcode[MESSAGE_RCODE_MAX]) MUST_CHECK;
 

@@ -1,8 +1,7 @@
-/* Domain names, wire form <-> text, folding and comparing, for the control plane and for building answers.
+/* Converts, normalizes and compares domain names, for the control plane and for building responses.
  *
- * A `struct dns_name` is always a well-formed name: parse and prepend are the ways to make one here, and foreign wire
- * data must pass dns_name_len first. The other functions walk labels and trust them. What can go wrong is in the text
- * (RFC 1035 section 5.1 escapes, label and name lengths), and is told with the name that was meant. */
+ * A `struct dns_name` always holds a valid name, and the functions that iterate over labels rely on this. Create names
+ * with dns_name_parse or dns_name_prepend, or validate untrusted wire data with dns_name_len first. */
 #include "dns/name.h"
 
 #include <stdio.h>
@@ -11,7 +10,7 @@
 #include "base/ascii.h"
 #include "base/must.h"
 
-/* One character of the text at *at, escapes resolved; negative if the escape is not one. */
+/* Decodes the character or escape sequence at *at and advances past it. Returns -1 for an invalid escape. */
 static int next_byte(const char **at)
 {
     const char *p = *at;
@@ -32,7 +31,7 @@ static int next_byte(const char **at)
     return value <= 255 ? value : -1;
 }
 
-/* Reads the label at *at up to its dot or the end of the text, with its length byte, to wire[0..63]. */
+/* Parses the label at *at into `wire`, with its length byte, and advances past the following dot. */
 static int parse_label(const char *text, const char **at, uint8_t wire[1 + DNS_LABEL_MAX], struct err *e)
 {
     size_t len = 0;
@@ -81,7 +80,7 @@ int dns_name_parse(const char *text, struct dns_name *out, struct err *e)
     return 0;
 }
 
-/* Appends one byte of a label as text. The escaped set is that of master files, so the text can be put into one. */
+/* Appends one byte of a label, escaped as required in a zone file. */
 static char *put_byte(char *to, uint8_t c)
 {
     if (c <= ' ' || c >= 0x7f)
@@ -131,7 +130,7 @@ int dns_name_prepend(struct dns_name *name, const char *label, size_t len)
     return 0;
 }
 
-/* RFC 4343. Length bytes are below 'A', so they need no exception. */
+/* Converts to lower case (RFC 4343). Length bytes are less than 'A', so they are not affected. */
 void dns_name_fold_exact(struct dns_name *n)
 {
     for (size_t i = 0; i < n->len; i++)

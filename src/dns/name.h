@@ -1,7 +1,8 @@
-/* Domain names in wire form: length-prefixed labels, ended by the root, at most 255 bytes, never compressed.
+/* Domain names in uncompressed wire format: length-prefixed labels that end with the root, at most 255 bytes.
  *
- * Two foldings: `exact` folds case only (RFC 4343), for static names; `loose` also takes '_' as '-'
- * everywhere but at the beginning of a label, for services, tags and ids. */
+ * Names are folded (normalized) for comparison in two ways. Exact folding converts to lower case (RFC 4343) and is used
+ * for zone file names. Loose folding also converts '_' to '-', except at the start of a label, and is used for
+ * services, tags and instance IDs. */
 #ifndef DNS_NAME_H
 #define DNS_NAME_H
 
@@ -13,24 +14,25 @@
 #include "dns/proto.h"
 
 struct dns_name {
-    uint8_t len; /* the root's byte included; 1 for the root */
+    uint8_t len; /* Includes the root label, so the root name has length 1. */
     uint8_t wire[DNS_NAME_MAX];
 };
 
-/* Presentation form, RFC 1035 section 5.1 escapes, with or without the final dot (always absolute). ERR_BADARG with a
- * text: empty label, label over 63, name over 255, bad escape, a blank or control byte that is not escaped. */
+/* Parses an absolute name in presentation format (RFC 1035 section 5.1); the final dot is optional. Returns ERR_BADARG
+ * for an empty or overlong label, an overlong name, an invalid escape, or an unescaped space or control character. */
 int dns_name_parse(const char *text, struct dns_name *out, struct err *e) MUST_CHECK;
-/* "a.b.c." with the escapes of a master file; "." for the root. `wire` must be a well-formed name. Returns out. */
+/* Formats a valid wire-format name as "a.b.c.", with zone file escapes. The root is ".". Returns `out`. */
 #define DNS_NAME_TEXT_MAX 1025
 char *dns_name_text(const uint8_t *wire, char out[DNS_NAME_TEXT_MAX]);
-/* Length in wire form of the name at the beginning of `wire`, 0 if it is none within `cap` (pointer, overlong). */
+/* Returns the length of the wire-format name at `wire`, or 0 if it is compressed, too long, or exceeds `cap` bytes. */
 size_t dns_name_len(const uint8_t *wire, size_t cap);
-/* Puts `label` (1..63 bytes, as they are: no escapes) before `name`; ERR_SPACE over 255, `name` is as before then. */
+/* Prepends a label of 1 to 63 raw bytes. Returns ERR_SPACE and leaves `name` unchanged if it would exceed 255 bytes. */
 int dns_name_prepend(struct dns_name *name, const char *label, size_t len) MUST_CHECK;
+/* Both convert a name to lower case in place. The loose form also maps '_' to '-', except at the start of a label. */
 void dns_name_fold_exact(struct dns_name *n);
 void dns_name_fold_loose(struct dns_name *n);
-bool dns_name_is_equal(const struct dns_name *a, const struct dns_name *b); /* byte for byte: fold first */
-/* True if `name` is `suffix` or below it; byte for byte, at a label boundary. */
+bool dns_name_is_equal(const struct dns_name *a, const struct dns_name *b); /* Case-sensitive; fold both first. */
+/* Returns whether `name` equals `suffix` or is a subdomain of it. The comparison is case-sensitive. */
 bool dns_name_is_under(const struct dns_name *name, const struct dns_name *suffix);
 
 #endif

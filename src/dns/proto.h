@@ -1,18 +1,18 @@
-/* Numbers of the DNS protocol. RFC 1035 unless a line says otherwise. */
+/* DNS protocol constants, from RFC 1035 unless noted otherwise. */
 #ifndef DNS_PROTO_H
 #define DNS_PROTO_H
 
 #define DNS_HEADER_LEN  12
 #define DNS_NAME_MAX    255
 #define DNS_LABEL_MAX   63
-#define DNS_UDP_MIN     512  /* section 4.2.1: without EDNS */
-#define DNS_UDP_MAX     1232 /* the most we send, DNS flag day 2020 */
+#define DNS_UDP_MIN     512  /* UDP size limit without EDNS (RFC 1035 section 4.2.1). */
+#define DNS_UDP_MAX     1232 /* Largest UDP response that we send (DNS Flag Day 2020). */
 #define DNS_TCP_MAX     65535
-#define DNS_POINTER_MAX 16383 /* section 4.1.4: 14 bits of offset */
+#define DNS_POINTER_MAX 16383 /* Largest offset in a compression pointer (RFC 1035 section 4.1.4). */
 #define DNS_RR_FIXED    10    /* type, class, TTL, RDLENGTH */
 #define DNS_OPT_LEN     11    /* RFC 6891: root, type, size, ext. rcode, version, flags, rdlen */
 
-/* Header flags, as in the two bytes after the id, big endian. */
+/* Header flags, as masks for the big-endian 16-bit word that follows the message ID. */
 enum {
     DNS_QR = 0x8000,
     DNS_OPCODE_MASK = 0x7800,

@@ -1,10 +1,9 @@
-/* Reading a query. The common one (one question, no other record or an OPT) is matched first and
- * costs a walk over the labels and a fold of sixteen bytes at a time; everything else takes the general walk over all
- * records.
+/* The query parser. The common case, one question and at most an OPT record, takes a fast path that scans the labels
+ * and normalizes the name 16 bytes at a time. Other queries go through a general loop over all records.
  *
- * The packet is foreign: every read that counts is bounded by its length, names may not hold pointers in the question,
- * and records are skipped without following pointers, so the walk ends with the packet at the latest. What cannot be
- * read makes the query malformed; what could be read before (flags, question) stays, for the echo. */
+ * The packet is untrusted. Bytes beyond its length never affect the result, the question may not contain compression
+ * pointers, and pointers in records are not followed, so parsing always terminates. After an error, the flags and
+ * question that were already parsed remain available for the FORMERR response. */
 #include "dns/query.h"
 
 #include <string.h>
@@ -17,10 +16,10 @@
 #define UNDERSCORE 0x5f
 #define TO_HYPHEN  0x72 /* '_' ^ '-' */
 
-#define QUESTION_FIXED 5                   /* the root, type, class */
-#define ONE_QUESTION   (UINT64_C(1) << 48) /* the header's four counts as one number */
+#define QUESTION_FIXED 5                   /* Bytes for the root label, QTYPE and QCLASS. */
+#define ONE_QUESTION   (UINT64_C(1) << 48) /* The four header counts as one word: QDCOUNT 1, others 0. */
 
-/* ── folding: length octets are below 64, so they are neither letters nor '_' and whole blocks can be folded ── */
+/* ── name normalization in whole blocks: length octets are below 64, so they never match a letter or '_' ── */
 
 typedef uint8_t block __attribute__((vector_size(HASH_BLOCK)));
 
@@ -50,7 +49,7 @@ static block hyphenate(block b)
     return b ^ (is_underscore & TO_HYPHEN);
 }
 
-/* The first `n` bytes of a block, 1 to all of them; zeros for the others. */
+/* Keeps the first `n` bytes of a block (1 to HASH_BLOCK) and zeroes the rest. */
 static block block_head(block b, size_t n)
 {
     static const uint8_t mask[2 * HASH_BLOCK] = {
@@ -66,7 +65,7 @@ static inline void fold_block(struct question *q, size_t at, block b)
     block_store(q->loose + at, hyphenate(exact));
 }
 
-/* Whole blocks are read: what lies behind the name, in the packet or behind it, is masked. */
+/* Normalizes a name into `q`. Reads whole blocks and masks out the bytes after the end of the name. */
 static inline void fold(struct question *q, const uint8_t *name, size_t len, size_t cap)
 {
     q->name_len = (uint8_t)len;
@@ -80,7 +79,7 @@ static inline void fold(struct question *q, const uint8_t *name, size_t len, siz
     fold_block(q, at, block_head(block_load(name + at), len - at));
 }
 
-/* A label that begins with '_' keeps it. */
+/* Restores the leading '_' of each label in q->loose, which block-wise normalization replaced with '-'. */
 __attribute__((noinline)) static void keep_leading(struct question *q)
 {
     for (size_t at = 0; q->exact[at] != 0; at += (size_t)q->exact[at] + 1)
@@ -98,7 +97,7 @@ void question_fold(struct question *q, const uint8_t *name, size_t len, size_t c
 
 static bool read_question(struct question *q, const uint8_t *packet, size_t len, size_t cap)
 {
-    size_t at = DNS_HEADER_LEN, last = len - QUESTION_FIXED; /* where the root may stand */
+    size_t at = DNS_HEADER_LEN, last = len - QUESTION_FIXED; /* Last possible offset of the root label. */
     bool has_leading = false;
     for (; at <= last && packet[at] != 0; at += (size_t)packet[at] + 1) {
         if (packet[at] > DNS_LABEL_MAX)
@@ -117,7 +116,7 @@ static bool read_question(struct question *q, const uint8_t *packet, size_t len,
     return true;
 }
 
-/* ── the other records ── */
+/* ── resource records ── */
 
 static void read_opt_fields(struct question *q, const uint8_t *class_at)
 {
@@ -127,13 +126,13 @@ static void read_opt_fields(struct question *q, const uint8_t *class_at)
     q->is_do = (wire_get16(class_at + 4) & DNS_EDNS_DO) != 0;
 }
 
-/* True if this is an OPT and nothing else. */
+/* Returns whether the data is exactly one OPT record. */
 static bool is_opt(const uint8_t *p, size_t len)
 {
     return len >= DNS_OPT_LEN && p[0] == 0 && wire_get16(p + 1) == DNS_OPT && wire_get16(p + 9) == len - DNS_OPT_LEN;
 }
 
-/* RFC 7873 section 5.2: its length must be right, and only the first one counts. */
+/* Returns false if the cookie has an invalid length. Only the first cookie option is used (RFC 7873 section 5.2). */
 static bool read_cookie(struct question *q, const uint8_t *cookie, uint16_t len)
 {
     if ((q->extras & QUESTION_COOKIE) != 0)
@@ -148,7 +147,7 @@ static bool read_cookie(struct question *q, const uint8_t *cookie, uint16_t len)
     return true;
 }
 
-/* Whether it is sound matters only if it is believed. */
+/* Copies the client subnet option. It is validated later, and only if the server trusts it. */
 static void read_subnet(struct question *q, const uint8_t *subnet, uint16_t len)
 {
     q->extras |= QUESTION_SUBNET;
@@ -161,7 +160,8 @@ bool question_subnet_is_sound(const struct question *q)
     if (q->subnet_len < SUBNET_ADDRESS_AT || q->subnet_len > SUBNET_MAX || q->subnet[SUBNET_SCOPE_AT] != 0)
         return false;
     uint8_t source = q->subnet[SUBNET_SOURCE_AT], last = q->subnet[q->subnet_len - 1];
-    uint16_t family = wire_get16(q->subnet), bits = family == 1 ? 32 : family == 2 ? 128 : 0; /* 0 has no address */
+    /* Address width in bits. Family 0 has no address. */
+    uint16_t family = wire_get16(q->subnet), bits = family == 1 ? 32 : family == 2 ? 128 : 0;
     bool is_tail_clear = source % 8 == 0 || (last & (0xff >> source % 8)) == 0;
     return family <= 2 && source <= bits && q->subnet_len == SUBNET_ADDRESS_AT + (source + 7) / 8 && is_tail_clear;
 }
@@ -182,7 +182,7 @@ static bool read_options(struct question *q, const uint8_t *data, size_t len)
     return true;
 }
 
-/* RFC 8945 section 4.2; names may not be compressed here, so that they can be given back as they are. */
+/* Checks the TSIG format (RFC 8945 section 4.2). Names must be uncompressed, so that the response can echo them. */
 static bool tsig_is_sound(const uint8_t *record, size_t owner_len, const uint8_t *rdata, size_t rdlen)
 {
     size_t algorithm = dns_name_len(rdata, rdlen);
@@ -197,7 +197,7 @@ static bool tsig_is_sound(const uint8_t *record, size_t owner_len, const uint8_t
 }
 
 struct rr_position {
-    bool is_additional, is_last; /* is_last: the packet's last record */
+    bool is_additional, is_last; /* is_last is set for the last record in the packet. */
 };
 
 static bool read_record(struct question *q, const uint8_t *packet, struct wire_reader *r, struct rr_position where)
@@ -229,7 +229,7 @@ static bool read_record(struct question *q, const uint8_t *packet, struct wire_r
     }
 }
 
-/* Nothing of a malformed EDNS is believed. */
+/* Discards the EDNS and TSIG data of a malformed query. Always returns false. */
 static bool forget_edns(struct question *q)
 {
     q->has_opt = false;
@@ -271,7 +271,7 @@ void question_read(struct question *q, const uint8_t *packet, size_t len, size_t
     q->has_opt = q->is_do = q->is_malformed = false;
     q->extras = 0;
     uint64_t counts = wire_get64(packet + 4);
-    /* QDCOUNT: RFC 9619. */
+    /* QDCOUNT must be 1 (RFC 9619), or 0 in a query that only requests a cookie. */
     if (counts >> 48 != 1 || len > DNS_TCP_MAX || !read_question(q, packet, len, cap)) {
         q->is_malformed = counts >> 48 != 0 || !read_cookie_query(q, packet, len);
         return;
@@ -316,7 +316,7 @@ size_t question_write(const struct question *q, uint8_t *packet, size_t cap)
         put_option(&w, DNS_OPTION_COOKIE, q->cookie, COOKIE_CLIENT_LEN);
     if ((q->extras & QUESTION_SUBNET) != 0) {
         put_option(&w, DNS_OPTION_SUBNET, q->subnet, q->subnet_len);
-        options[(w.at - options) - q->subnet_len + SUBNET_SCOPE_AT] = 0; /* it is of answers */
+        options[(w.at - options) - q->subnet_len + SUBNET_SCOPE_AT] = 0; /* The scope must be 0 in a query. */
     }
     must(!w.failed);
     wire_put16(options - 2, (uint16_t)(w.at - options));

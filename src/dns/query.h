@@ -1,5 +1,4 @@
-/* The question of a query packet, read once: what is asked, how large an answer may be, and the name folded both ways.
- */
+/* Parses a DNS query in one pass: its question, its EDNS options, and the normalized forms of its name. */
 #ifndef DNS_QUERY_H
 #define DNS_QUERY_H
 
@@ -10,58 +9,60 @@
 #include "dns/cookie.h"
 #include "dns/proto.h"
 
-enum question_extra {                              /* options that the answer's OPT may get beside what its name says */
-                      QUESTION_KEEPALIVE = 1 << 0, /* the client sent RFC 7828 */
-                      QUESTION_STALE = 1 << 1,     /* not of the packet: what is answered may be out of date */
-                      QUESTION_COOKIE = 1 << 2,    /* the client sent RFC 7873 */
-                      QUESTION_SUBNET = 1 << 3,    /* the client sent RFC 7871 */
+/* Flags that may add EDNS options to the response. */
+enum question_extra {
+    QUESTION_KEEPALIVE = 1 << 0, /* The query has a TCP keepalive option (RFC 7828). */
+    QUESTION_STALE = 1 << 1,     /* Set by the server, not the parser: the answer may be stale. */
+    QUESTION_COOKIE = 1 << 2,    /* The query has a cookie option (RFC 7873). */
+    QUESTION_SUBNET = 1 << 3,    /* The query has a client subnet option (RFC 7871). */
 };
 
-/* RFC 7871 section 6: family, source prefix length, scope prefix length, address. */
+/* Offsets in the client subnet option (RFC 7871 section 6): family, source prefix, scope prefix, address. */
 #define SUBNET_SOURCE_AT  2
 #define SUBNET_SCOPE_AT   3
 #define SUBNET_ADDRESS_AT 4
 #define SUBNET_MAX        (SUBNET_ADDRESS_AT + 16)
 
 struct question {
-    uint16_t flags; /* of the query's header */
+    uint16_t flags; /* Header flags. */
     uint16_t type, class;
-    /* Offset behind the question; 0: there is none that could be read, or none at all in a query that is not malformed:
-     * it asks for a cookie. */
+    /* Offset of the end of the question section. It is 0 if the question is malformed, or if a valid query has no
+     * question because it only requests a cookie. */
     uint16_t end;
-    uint16_t tsig_at, tsig_len; /* its record, checked in form; 0: none */
-    uint16_t udp_size;          /* as the client's OPT says; 0 without one */
+    uint16_t tsig_at, tsig_len; /* Offset and length of a well-formed TSIG record, or 0 if absent. */
+    uint16_t udp_size;          /* EDNS UDP payload size, or 0 without an OPT record. */
     uint8_t edns_version;
-    bool is_malformed; /* FORMERR */
+    bool is_malformed; /* The response must be FORMERR. */
     bool has_opt, is_do;
-    uint8_t extras; /* enum question_extra */
+    uint8_t extras; /* Bit mask of enum query_extra. */
     uint8_t name_len;
-    uint8_t exact[DNS_NAME_MAX + 1], loose[DNS_NAME_MAX + 1]; /* with zeros up to a multiple of HASH_BLOCK */
-    /* With QUESTION_COOKIE. */
+    /* QNAME in both normalized forms (see dns/name.h), zero-padded to a multiple of HASH_BLOCK. */
+    uint8_t exact[DNS_NAME_MAX + 1], loose[DNS_NAME_MAX + 1];
+    /* The cookie option. Valid only if QUERY_COOKIE is set. */
     uint8_t cookie_len;
-    uint8_t cookie[COOKIE_LEN]; /* of any other length only the client's part */
-    /* With QUESTION_SUBNET: the option, whose scope becomes that of the answer. */
-    uint8_t subnet_len; /* more than SUBNET_MAX: too much */
+    uint8_t cookie[COOKIE_LEN]; /* Holds only the client cookie unless cookie_len is COOKIE_LEN. */
+    /* The client subnet option, valid if QUERY_SUBNET is set. Its scope is overwritten with that of the response. */
+    uint8_t subnet_len; /* Greater than SUBNET_MAX if the option was too long. */
     uint8_t subnet[SUBNET_MAX];
 };
 
-/* Bytes of an answer over UDP at most. */
+/* Returns the maximum size in bytes of a UDP response to this query. */
 static inline size_t question_udp_limit(const struct question *q)
 {
     size_t limit = q->udp_size > DNS_UDP_MIN ? q->udp_size : DNS_UDP_MIN;
     return limit < DNS_UDP_MAX ? limit : DNS_UDP_MAX;
 }
 
-/* `packet` has at least a header, in a buffer of `cap` >= len bytes. Everything in `q` but names and cookie is set; the
- * names only if q->end is not 0. */
+/* Parses `packet`, which holds at least a DNS header, in a buffer of `cap` >= len bytes. Errors set q->is_malformed.
+ * The names are valid only if q->end is not 0. */
 void question_read(struct question *q, const uint8_t *packet, size_t len, size_t cap);
-/* Is the subnet that the client sent one, as section 6 of its RFC has it? */
+/* Returns whether the client subnet option is valid according to RFC 7871 section 6. */
 bool question_subnet_is_sound(const struct question *q);
-/* Writes the query again behind the question, which is still there: an OPT with the cookie and the subnet. Returns its
- * length, at most ANSWER_AGAIN_MAX. */
+/* Rebuilds the query in `packet`, whose question section must be intact: resets the record counts and restores the OPT
+ * record with the client cookie and subnet. Returns the length, at most ANSWER_AGAIN_MAX. */
 size_t question_write(const struct question *q, uint8_t *packet, size_t cap);
-/* Folds a name of `len` bytes in wire form into q's arrays: for the links of a CNAME chain. It stands in a buffer of
- * which `cap` >= len bytes are left. */
+/* Stores both normalized forms of a wire-format name in `q`; used to follow a CNAME chain. `cap` >= len is the number
+ * of readable bytes at `name`. */
 void question_fold(struct question *q, const uint8_t *name, size_t len, size_t cap);
 
 #endif

@@ -1,11 +1,11 @@
-/* Only the one spelling that a resolver makes of an address is its name: no leading zeros, no part of an address. */
+/* Accepts only the canonical reverse name of an address. Leading zeros and partial addresses are rejected. */
 #include "dns/reverse.h"
 
-static const uint8_t v4_top[] = "\7in-addr\4arpa", v6_top[] = "\3ip6\4arpa"; /* with the root's byte */
+static const uint8_t v4_top[] = "\7in-addr\4arpa", v6_top[] = "\3ip6\4arpa"; /* The NUL is the root label. */
 
 #define V6_DIGITS 32
 
-/* A label of 1 to 3 decimal digits; its length with the byte before them, 0: it is none. */
+/* Parses a label of 1 to 3 decimal digits. Returns its size including the length byte, or 0 if it is invalid. */
 static size_t read_octet(const uint8_t *label, uint8_t *out)
 {
     unsigned n = 0, len = label[0];

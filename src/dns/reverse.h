@@ -1,5 +1,4 @@
-/* The names of addresses: 5.0.0.10.in-addr.arpa (RFC 1035 section 3.5), and 32 digits below ip6.arpa (RFC 3596 section
- * 2.5). */
+/* Parses reverse DNS names under in-addr.arpa (RFC 1035 section 3.5) and ip6.arpa (RFC 3596 section 2.5). */
 #ifndef DNS_REVERSE_H
 #define DNS_REVERSE_H
 
@@ -10,12 +9,12 @@
 
 #define REVERSE_ADDRESS_MAX 16
 
-/* Names are in wire form, folded exact. Is this one in arpa, where those of addresses are? */
+/* A quick test for possible reverse names: returns whether a lower-case wire-format name ends in "arpa". */
 static inline bool reverse_is_near(const uint8_t *name, size_t len)
 {
     return len >= sizeof("\4arpa") && memcmp(name + len - sizeof("\4arpa"), "\4arpa", 5) == 0;
 }
-/* The address that this is the name of. Returns its length, 4 or 16; 0: none. */
+/* Converts a lower-case wire-format reverse name to an address. Returns its length (4 or 16), or 0 for other names. */
 size_t reverse_read(const uint8_t *name, size_t len, uint8_t address[REVERSE_ADDRESS_MAX]);
 
 #endif

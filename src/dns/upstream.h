@@ -9,7 +9,7 @@
 
 #include "dns/name.h"
 
-#define FORWARD_SERVERS_MAX 32 /* the width of forward_route.servers */
+#define FORWARD_SERVERS_MAX 32 /* Limited by the 32-bit mask forward_route.servers. */
 #define FORWARD_ROUTES_MAX  64
 
 struct forward_server {
@@ -20,8 +20,8 @@ struct forward_server {
 };
 
 struct forward_route {
-    struct dns_name domain; /* folded by dns_name_fold_exact; the root is the default route */
-    struct dns_name as;     /* the domain's name at the upstreams, also folded; empty if it is the same */
+    struct dns_name domain; /* In lower case. The root domain is the default route. */
+    struct dns_name as;     /* Lower-case name that the upstreams use for `domain`; empty if the same. */
     uint32_t number;        /* identifies the route in service_policy.failover */
     uint32_t servers;       /* bit i selects forward_table.servers[i]; if 0, queries are refused */
     /* 1 if another cluster serves this subdomain. Queries to it have RD clear and time out after one second. */

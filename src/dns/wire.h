@@ -1,5 +1,5 @@
-/* Cursors over wire data with a sticky error: parse or write straight through, check `failed` once at the end.
- * Reading past the end gives zeros; writing past it writes nothing. Big endian. */
+/* Cursors for reading and writing big-endian wire data. Errors are sticky, so the caller checks `failed` once at the
+ * end. A read past the end returns zeros, and a write past the end is ignored. */
 #ifndef DNS_WIRE_H
 #define DNS_WIRE_H
 
@@ -10,6 +10,7 @@
 
 #include "dns/proto.h"
 
+/* The wire_get and wire_put functions access unaligned big-endian integers without bounds checks. */
 static inline uint16_t wire_get16(const uint8_t *p)
 {
     return (uint16_t)(p[0] << 8 | p[1]);
@@ -47,7 +48,7 @@ static inline struct wire_reader wire_reader(const void *data, size_t len)
     return (struct wire_reader){.at = data, .end = (const uint8_t *)data + len};
 }
 
-/* The next `n` bytes, or NULL. */
+/* Consumes and returns the next `n` bytes. Sets `failed` and returns NULL if fewer remain. */
 static inline const uint8_t *wire_take(struct wire_reader *r, size_t n)
 {
     if (r->failed || (size_t)(r->end - r->at) < n) {
@@ -76,13 +77,13 @@ static inline uint32_t wire_u32(struct wire_reader *r)
     return p != NULL ? wire_get32(p) : 0;
 }
 
-/* A name in any form, pointers included; the bytes after it are next. */
+/* Skips a possibly compressed name without following its pointer. */
 static inline void wire_skip_name(struct wire_reader *r)
 {
-    for (int labels = 0; labels <= 127; labels++) { /* 255 bytes have no more */
+    for (int labels = 0; labels <= 127; labels++) { /* A 255-byte name has at most 127 labels. */
         uint8_t n = wire_u8(r);
         if (n == 0)
-            return; /* the root, or past the end */
+            return; /* Reached the root label or the end of the data. */
         if (n >= 0xc0) {
             wire_u8(r);
             return;
@@ -94,7 +95,7 @@ static inline void wire_skip_name(struct wire_reader *r)
     r->failed = true;
 }
 
-/* A record: returns what is between its owner and `*rdata`; NULL: it does not end here. */
+/* Consumes a record and sets *rdata. Returns a pointer to its fixed fields (TYPE onwards), or NULL if malformed. */
 static inline const uint8_t *wire_take_record(struct wire_reader *r, const uint8_t **rdata)
 {
     wire_skip_name(r);

@@ -1,13 +1,10 @@
-/* Zone files: the text of a domain's static records, read into plain RRsets.
+/* The zone file parser. zone_text.c splits the file into logical lines, each a directive or a record. This file parses
+ * the owner, TTL, class and type, and passes the RDATA to ldns. zone_set.c then checks the records for consistency and
+ * groups them into RRsets.
  *
- * Happy path: zone_text.c cuts logical lines; a line is a directive or a record; the head of a record (owner, TTL,
- * class, type) is read here, its data by ldns, which knows every type's presentation; zone_set.c checks the records
- * against each other and groups them.
- *
- * What can go wrong is told as FILE:LINE with what would be right. ldns alone would be too forgiving: it wraps numbers
- * that are too large (`MX 70000` becomes 4464), takes quotes in names as letters and cuts data of the wrong length, so
- * the fields are checked before it sees them and the wire form after. Data in the generic form of RFC 3597 (`\# 4
- * 0a000001`) is read here. ldns is used in no other file. */
+ * ldns is too permissive: it wraps large numbers (`MX 70000` becomes 4464), treats quotes as part of a name and
+ * truncates data of the wrong length. The fields are therefore validated before ldns parses them, and the wire format
+ * afterwards. The generic RDATA syntax of RFC 3597 (`\# 4 0a000001`) is parsed without ldns. */
 #include "dns/zone.h"
 
 #include <ldns/ldns.h>
@@ -21,18 +18,18 @@
 #include "dns/zone_type.h"
 
 #define RDATA_MAX     65535
-#define LDNS_TEXT_MAX 65000 /* it cuts longer data in silence, at its LDNS_MAX_PACKETLEN */
-#define SHOWN(w)      (int)((w)->len < 60 ? (w)->len : 60), (w)->at /* for %.*s */
+#define LDNS_TEXT_MAX 65000 /* ldns silently truncates longer input at LDNS_MAX_PACKETLEN. */
+#define SHOWN(w)      (int)((w)->len < 60 ? (w)->len : 60), (w)->at /* Arguments for "%.*s". */
 
 struct zone_parser {
     const char *label;
     struct err *e;
-    size_t line;          /* of the current record */
-    struct dns_name apex; /* folded */
+    size_t line;          /* Line number of the current record. */
+    struct dns_name apex; /* In lower case. */
     struct dns_name origin;
-    struct dns_name owner; /* of the last record */
+    struct dns_name owner; /* Owner name of the most recent record. */
     bool has_owner;
-    uint32_t ttl_s; /* where a record gives none */
+    uint32_t ttl_s; /* Default for records without a TTL. */
     struct zone_records records;
 };
 
@@ -55,7 +52,7 @@ static bool is_absolute(const char *text, size_t len)
     return n_backslashes % 2 == 0;
 }
 
-/* A name as written: `@`, absolute with a final dot, or relative to the origin. */
+/* Parses a name: `@`, absolute with a final dot, or relative to the origin. */
 static int read_name(const struct zone_parser *l, const struct zone_word *w, struct dns_name *out)
 {
     char text[DNS_NAME_TEXT_MAX];
@@ -102,9 +99,9 @@ static int read_type(const struct zone_parser *l, const struct zone_word *w, uin
     return row != NULL && row->refused != NULL ? REFUSE(l, "%s", row->refused) : 0;
 }
 
-/* ── data ── */
+/* ── RDATA ── */
 
-/* Numbers and names as written, as far as each field is one word. */
+/* Validates the numbers and names in RDATA text, up to the first field that may span several words. */
 static int check_fields(const struct zone_parser *l, const ldns_rr_descriptor *d, const char *data)
 {
     struct zone_word w;
@@ -139,7 +136,7 @@ static int check_fields(const struct zone_parser *l, const ldns_rr_descriptor *d
         case LDNS_RDF_TYPE_ALG:
             break;
         default:
-            return 0; /* may take several words */
+            return 0; /* This field may span several words, so later fields cannot be located. */
         }
         if (max != 0 && zone_word_number(&w, max, &number) != 0)
             return REFUSE(l, "invalid number '%.*s': expected 0 to %llu", SHOWN(&w), (unsigned long long)max);
@@ -147,15 +144,14 @@ static int check_fields(const struct zone_parser *l, const ldns_rr_descriptor *d
     return 0;
 }
 
-/* RFC 3597 section 5: `\#`, a length, as many bytes in hexadecimal, in any number of words. `data` is behind the `\#`.
- */
+/* Parses generic RDATA (RFC 3597 section 5): a length and hexadecimal bytes. `data` starts after the `\#`. */
 static int read_generic(const struct zone_parser *l, const char *data, struct buf *rdata)
 {
     struct zone_word w;
     uint64_t len;
     if (!zone_word_next(&data, &w) || zone_word_number(&w, RDATA_MAX, &len) != 0)
         return REFUSE(l, "\\# must be followed by the RDATA length, 0 to 65535");
-    unsigned byte = 1; /* a marker bit, then the digits of the byte that is not complete */
+    unsigned byte = 1; /* Accumulates hex digits after a sentinel bit, which exceeds 0xff after two digits. */
     for (; *data != '\0'; data++) {
         static const char hex[] = "0123456789abcdef";
         const char *digit = strchr(hex, *data >= 'A' && *data <= 'F' ? *data | 0x20 : *data);
@@ -187,7 +183,7 @@ static int refuse_data(const struct zone_parser *l, uint16_t type, const char *w
     return REFUSE(l, "invalid %s record data: %s", shown, why);
 }
 
-/* The text of a record whose data ldns shall read. Its owner, TTL and class do not matter. */
+/* Parses RDATA with ldns, by wrapping it in a record with a dummy owner, TTL and class. */
 static ldns_status parse_data(const struct zone_parser *l, uint16_t type, const char *data, ldns_rr **rr)
 {
     struct buf text;
@@ -256,7 +252,7 @@ static bool is_class(const struct zone_word *w)
     return zone_word_is(w, "IN") || (w->len > 5 && strncasecmp(w->at, "CLASS", 5) == 0);
 }
 
-/* [TTL] [class] TYPE, the first two in any order; `*at` is behind the type then. */
+/* Parses the optional TTL and class, in either order, and then the type. Advances `*at` past the type. */
 static int read_head(const struct zone_parser *l, const char **at, uint32_t *ttl_s, uint16_t *type)
 {
     struct zone_word w;

@@ -1,4 +1,4 @@
-/* The zone file of a domain: static records, read through ldns, checked, as plain RRsets. Control plane only. */
+/* Parses and validates a zone file of static records into RRsets, using ldns. Control plane only. */
 #ifndef DNS_ZONE_H
 #define DNS_ZONE_H
 
@@ -10,35 +10,37 @@
 
 struct zone_rdata {
     uint16_t len;
-    const uint8_t *wire; /* uncompressed; names inside as written */
+    const uint8_t *wire; /* Uncompressed RDATA. Embedded names keep their case. */
 };
 
 struct zone_rrset {
-    struct dns_name owner; /* case as written; compare through dns_name_fold_exact */
+    struct dns_name owner; /* In its original case; apply dns_name_fold_exact before comparing. */
     uint16_t type;
-    uint32_t ttl; /* of the set: the smallest of its records */
-    size_t line;  /* of its first record in the file */
+    uint32_t ttl; /* The smallest TTL of the records in the RRset. */
+    size_t line;  /* Line number of the RRset's first record. */
     size_t n;
     struct zone_rdata *rdata;
 };
 
 struct zone {
-    struct dns_name apex; /* folded exact */
+    struct dns_name apex; /* In lower case. */
     size_t n;
-    struct zone_rrset *rrsets; /* grouped by owner and type; no order promised */
+    struct zone_rrset *rrsets; /* One per owner and type, in unspecified order. */
 };
 
-/* Parses `text` for the domain `apex` (also the initial $ORIGIN). Duplicate records are folded. Refused, with
- * "FILE:LINE: what is wrong, what would be right": syntax, names outside the domain, CNAME beside other data, CNAME
- * loops and chains over 8 links inside the zone, wildcards, DNAME, NS below the apex, two SOA, class other than IN, TTL
- * over 2^31-1, $INCLUDE. DNSSEC types (RRSIG, NSEC, ...) are refused too, and sets that do not fit a DNS message over
- * TCP. `default_ttl` where the file gives none. `label` is the file name for error messages. */
+/* Parses the zone `apex`, which is also the initial $ORIGIN, and merges duplicate records. `default_ttl` (seconds)
+ * applies if the file sets none. The caller frees *out with zone_free.
+ *
+ * Returns ERR_NOMEM, or ERR_FORMAT with "FILE:LINE: message" for: syntax errors, out-of-zone names, a CNAME with other
+ * data, CNAME loops or chains of more than 8 links, wildcards, DNAME, NS below the apex, a second SOA, classes other
+ * than IN, TTLs above 2^31-1, $INCLUDE, DNSSEC types, and RRsets too large for a TCP message. */
 int zone_parse(const char *text, size_t len, const char *label, const struct dns_name *apex, uint32_t default_ttl,
                struct zone **out, struct err *e) MUST_CHECK;
-void zone_free(struct zone *z); /* NULL is allowed */
-/* CNAMEs that lead from one domain's file into another's: refused like those inside one file when they lead back or
- * over more than 8 links. `zones` may hold NULL (a domain without a file); labels[i] is told for zones[i]. */
+void zone_free(struct zone *z); /* Accepts NULL. */
+/* Returns ERR_FORMAT if CNAMEs across the zones form a loop or a chain of more than 8 links. zones[i] is NULL for a
+ * domain without a zone file. file_names[i] identifies zones[i] in error messages. */
 int zone_check_between(const struct zone *const *zones, const char *const *labels, size_t n, struct err *e) MUST_CHECK;
+/* Returns the RRset with this lower-case owner and type, or NULL. The zone owns the result. */
 const struct zone_rrset *zone_find(const struct zone *z, const struct dns_name *owner_exact, uint16_t type);
 
 #endif

@@ -1,5 +1,5 @@
-/* The records of a zone file on their way to RRsets: read by zone.c, checked against each other and grouped by
- * zone_set.c. */
+/* The intermediate list of a zone file's records. zone.c fills it, and zone_set.c validates it and builds the
+ * RRsets. */
 #ifndef DNS_ZONE_RECORD_H
 #define DNS_ZONE_RECORD_H
 
@@ -12,30 +12,32 @@
 #include "dns/zone.h"
 
 struct zone_record {
-    struct dns_name owner; /* case as written */
+    struct dns_name owner; /* In its original case. */
     uint16_t type;
-    uint16_t len; /* of the rdata */
+    uint16_t len; /* RDATA length. */
     uint32_t ttl_s;
-    size_t wire_at;       /* of the rdata in `wire` */
-    const uint8_t *rdata; /* set by build: there, when `wire` is complete */
+    size_t wire_at;       /* Offset of the RDATA in zone_records.wire. */
+    const uint8_t *rdata; /* Points into zone_records.wire; set by zone_records_build. */
     size_t line;
 };
 
 struct zone_records {
     struct zone_record *items; /* owned */
     size_t n, cap;
-    struct buf wire; /* rdata, one after the other */
+    struct buf wire; /* Concatenated RDATA of all records. */
 };
 
+/* Initializes an empty list. zone_records_fini frees its contents. */
 void zone_records_init(struct zone_records *r);
 void zone_records_fini(struct zone_records *r);
-/* Copies the record and its rdata. ERR_NOMEM. */
+/* Appends a copy of the record and its RDATA. Returns 0 or ERR_NOMEM. */
 int zone_records_add(struct zone_records *r, const struct zone_record *record, const void *rdata) MUST_CHECK;
-/* Folds duplicates, checks the records against each other (CNAMEs, SOA), groups them. `apex` is folded. */
+/* Merges duplicates, checks the CNAME and SOA rules, and builds the zone, which takes over r->wire. `apex` is in lower
+ * case. Returns 0, ERR_FORMAT or ERR_NOMEM. */
 int zone_records_build(struct zone_records *r, const struct dns_name *apex, const char *label, struct zone **out,
                        struct err *e) MUST_CHECK;
 
-/* Writes "label:line: text" (the end of a long label) and returns ERR_FORMAT. */
+/* Sets `e` to "file_name:line: message" and returns ERR_FORMAT. Only the end of a long file name is shown. */
 int zone_refuse(struct err *e, const char *label, size_t line, const char *fmt, ...) PRINTF_LIKE(4, 5);
 
 #endif

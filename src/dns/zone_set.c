@@ -1,8 +1,8 @@
-/* From records to RRsets: sort, fold duplicates, group, and check what no record shows alone.
+/* Groups records into RRsets and checks the rules that involve several records: a CNAME with other data, a second SOA,
+ * and CNAME loops or long chains.
  *
- * Records are sorted by owner (case folded), type and rdata, so duplicates are neighbours, then within each set by
- * line: a set keeps the order of the file. Lookup is a binary search in the result. What can go wrong is a CNAME that
- * is not alone, a second SOA, and CNAMEs that lead in a circle or too far; each is told with the line to change. */
+ * Records are sorted by owner (ignoring case), type and RDATA, which makes duplicates adjacent. Each RRset is then
+ * restored to file order. Lookups use binary search. */
 #include "dns/zone_record.h"
 
 #include <stdarg.h>
@@ -13,14 +13,14 @@
 #include "base/array.h"
 #include "base/list.h"
 
-#define CNAME_LINKS_MAX 8 /* followed at most so many times */
+#define CNAME_LINKS_MAX 8 /* Maximum length of a CNAME chain. */
 #define LABEL_SHOWN     80
 
-/* What zone_free releases; users see `zone`. */
+/* A zone with the memory that backs it. Callers see only the `zone` member. */
 struct zone_store {
     struct zone zone;
-    struct zone_rdata *rdata; /* of all sets */
-    uint8_t *wire;            /* of all rdata */
+    struct zone_rdata *rdata; /* One array shared by all RRsets. */
+    uint8_t *wire;            /* Concatenated RDATA of all records. */
 };
 
 int zone_refuse(struct err *e, const char *label, size_t line, const char *fmt, ...)
@@ -68,7 +68,7 @@ static uint8_t fold(uint8_t c)
     return c >= 'A' && c <= 'Z' ? c | 0x20 : c;
 }
 
-/* Any total order in which equal names (RFC 4343) are equal. Length bytes are below 'A'. */
+/* Orders names by length and then by bytes, ignoring case (RFC 4343). Length bytes are below 'A' and unaffected. */
 static int compare_owners(const struct dns_name *a, const struct dns_name *b)
 {
     if (a->len != b->len)
@@ -106,7 +106,7 @@ static int by_set_and_rdata(const void *a, const void *b)
     return order != 0 ? order : by_line(a, b);
 }
 
-/* The end of the set that begins at `from`. */
+/* Returns the index after the last record of the RRset that starts at `from`. */
 static size_t set_end(const struct zone_records *r, size_t from)
 {
     size_t end = from + 1;
@@ -115,7 +115,7 @@ static size_t set_end(const struct zone_records *r, size_t from)
     return end;
 }
 
-/* Leaves the records grouped into sets, each in the order of the file, without duplicates. */
+/* Groups the records into RRsets and removes duplicates. Each RRset stays in file order. */
 static void sort_and_fold(struct zone_records *r)
 {
     size_t kept = 0;
@@ -135,7 +135,7 @@ static void sort_and_fold(struct zone_records *r)
     }
 }
 
-/* The rules of one name, whose records are items[from, end). */
+/* Checks the CNAME and SOA rules for one owner name, whose records are items[from, end). */
 static int check_owner(const struct zone_records *r, size_t from, size_t end, const struct dns_name *apex,
                        const char *label, struct err *e)
 {
@@ -177,8 +177,8 @@ static int check_owners(const struct zone_records *r, const struct dns_name *ape
     return 0;
 }
 
-/* A set is answered whole: over TCP it must fit behind a header and the longest question, before OPT. Owner names are
- * pointers to the question. */
+/* Checks that each RRset fits in one TCP response with the header, the longest possible question and an OPT record.
+ * Owner names count as compression pointers. */
 static int check_sizes(const struct zone_records *r, const char *label, struct err *e)
 {
     enum { ROOM = DNS_TCP_MAX - DNS_HEADER_LEN - (DNS_NAME_MAX + 4) - DNS_OPT_LEN, RR_HEAD = 2 + 10 };
@@ -240,13 +240,13 @@ static struct zone_store *store_new(struct zone_records *r, const struct dns_nam
         zone_free(&s->zone);
         return NULL;
     }
-    s->wire = r->wire.data; /* moves here */
+    s->wire = r->wire.data; /* The zone takes ownership of the buffer. */
     buf_init(&r->wire, 0);
     fill_sets(s, r);
     return s;
 }
 
-/* The CNAME set that `set` points to inside the zones, or NULL. */
+/* Returns the CNAME RRset at the target of the CNAME `set`, searching all zones, or NULL. */
 static const struct zone_rrset *next_link(const struct zone *const *zones, size_t n, const struct zone_rrset *set)
 {
     struct dns_name target = {.len = (uint8_t)set->rdata[0].len};
@@ -292,7 +292,8 @@ int zone_records_build(struct zone_records *r, const struct dns_name *apex, cons
                        struct err *e)
 {
     for (size_t i = 0; i < r->n; i++)
-        r->items[i].rdata = (const uint8_t *)buf_cstr(&r->wire) + r->items[i].wire_at; /* it grows no more */
+        /* The buffer is complete and will not be reallocated, so pointers into it are now safe. */
+        r->items[i].rdata = (const uint8_t *)buf_cstr(&r->wire) + r->items[i].wire_at;
     if (r->n > 0)
         sort_and_fold(r);
     int rc = check_owners(r, apex, label, e);

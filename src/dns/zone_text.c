@@ -1,9 +1,8 @@
-/* Cuts a master file into logical lines.
+/* Splits a zone file into logical lines.
  *
- * The library that reads the records forgives too much here: a parenthesis that is never closed swallows the rest of
- * the file in silence, an open quote is closed for you, and errors are reported at the last line of a record rather
- * than the first. So the shape of the text is checked here, with the line where the mistake was made, and only clean
- * single lines go on. */
+ * ldns is too permissive for this: an unclosed parenthesis silently consumes the rest of the file, an unclosed quote is
+ * accepted, and errors are reported at a record's last line. This file therefore checks the lexical structure, reports
+ * accurate line numbers, and passes on only valid single lines. */
 #include "dns/zone_text.h"
 
 #include <string.h>
@@ -34,7 +33,7 @@ static int problem(struct zone_text *t, size_t line, const char *what)
     return ERR_FORMAT;
 }
 
-/* The byte at `at`, or a newline at the end of the text: the last line need not have one. */
+/* Returns the next input byte, or '\n' at the end of the input, so that the final newline is optional. */
 static char peek(const struct zone_text *t)
 {
     return t->at < t->end ? *t->at : '\n';
@@ -46,7 +45,7 @@ static void skip_comment(struct zone_text *t)
         t->at++;
 }
 
-/* A backslash and what it escapes. */
+/* Copies a backslash and the character that it escapes. */
 static int take_escape(struct zone_text *t)
 {
     buf_putc(&t->record, *t->at++);
@@ -57,7 +56,7 @@ static int take_escape(struct zone_text *t)
     return 0;
 }
 
-/* A quoted string, from its opening quote. Quotes stand around a whole word, or after the '=' of key="value". */
+/* Copies a quoted string. The opening quote must start a word or follow the '=' of key="value". */
 static int take_quoted(struct zone_text *t)
 {
     const struct buf *r = &t->record;
@@ -86,7 +85,7 @@ static bool is_control(char c)
     return ((unsigned char)c < 0x20 && !is_blank(c) && c != '\n') || c == 0x7f;
 }
 
-/* One logical line, the newline that ends it included. */
+/* Reads one logical line and consumes its terminating newline. */
 static int take_line(struct zone_text *t)
 {
     size_t depth = 0, opened_line = 0;
@@ -125,7 +124,7 @@ static int take_line(struct zone_text *t)
     return rc;
 }
 
-/* Before anything is cut: control bytes, which would end strings or hide in names. */
+/* Rejects control characters anywhere in the input. They could truncate strings or be invisible in names. */
 static int check_bytes(struct zone_text *t)
 {
     size_t line = t->line;
@@ -192,7 +191,7 @@ int zone_word_number(const struct zone_word *w, uint64_t max, uint64_t *out)
     return w->len > 0 ? 0 : ERR_BADARG;
 }
 
-/* Seconds of a unit letter; 0: none. */
+/* Returns the number of seconds for a TTL unit letter, or 0 if the letter is not a unit. */
 static uint64_t ttl_unit_s(char c)
 {
     switch (c | 0x20) {

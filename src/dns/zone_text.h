@@ -1,5 +1,5 @@
-/* The text of a master file (RFC 1035 section 5.1) as logical lines: comments, newlines inside parentheses and the
- * parentheses themselves are gone, and every line knows where it began. Knows nothing of records. */
+/* Splits a zone file (RFC 1035 section 5.1) into logical lines. It strips comments, joins lines in parentheses and
+ * tracks line numbers, but does not interpret records. */
 #ifndef DNS_ZONE_TEXT_H
 #define DNS_ZONE_TEXT_H
 
@@ -13,32 +13,34 @@
 #define ZONE_LINE_MAX (160 * 1024) /* holds 64 KiB of rdata in hexadecimal */
 
 struct zone_text {
-    const char *at, *end; /* the caller's text, not NUL-terminated */
-    size_t line;          /* the line that `at` is on, from 1 */
-    struct buf record;    /* the logical line, NUL-terminated by next; begins with a blank if the file's did */
-    size_t record_line;   /* where it began */
-    const char *problem;  /* after an error: what is wrong and what would be right; a constant */
+    const char *at, *end; /* Remaining input; borrowed and not NUL-terminated. */
+    size_t line;          /* Line number of `at`, starting at 1. */
+    struct buf record;    /* Current logical line, NUL-terminated. Leading white space is preserved. */
+    size_t record_line;   /* Line number at which `record` starts. */
+    const char *problem;  /* Static error message, set when parsing fails. */
     size_t problem_line;
 };
 
+/* Starts reading `text`, which must stay valid until zone_text_fini. */
 void zone_text_init(struct zone_text *t, const char *text, size_t len);
 void zone_text_fini(struct zone_text *t);
-/* 1: `record` holds the next line that is not blank; 0: the end. ERR_FORMAT with `problem`: parentheses or quotes that
- * do not match, control bytes, a logical line over ZONE_LINE_MAX; ERR_NOMEM. */
+/* Reads the next non-empty logical line into t->record and returns 1, or 0 at the end. Returns ERR_NOMEM, or ERR_FORMAT
+ * with t->error for unbalanced parentheses or quotes, control characters, or a line over ZONE_LINE_MAX. */
 int zone_text_next(struct zone_text *t) MUST_CHECK;
 
-/* A word of a logical line, quotes and escapes as written; not NUL-terminated. */
+/* A token of a logical line, with its quotes and escapes intact. Not NUL-terminated. */
 struct zone_word {
     const char *at;
     size_t len;
 };
 
-/* Cuts the next word off `*at`; false at the end of the line. */
+/* Reads the next word and advances `*at`. Returns false at the end of the line. */
 bool zone_word_next(const char **at, struct zone_word *w);
-bool zone_word_is(const struct zone_word *w, const char *text); /* case folded */
-/* "300", "1h30m" (w d h m s), at most 2^31-1 (RFC 2181 section 8). ERR_BADARG otherwise. */
+bool zone_word_is(const struct zone_word *w, const char *text); /* Case-insensitive comparison. */
+/* Parses a TTL such as "300" or "1h30m" (units w, d, h, m, s). Returns ERR_BADARG if it is invalid or above 2^31-1 (RFC
+ * 2181 section 8). */
 int zone_word_ttl(const struct zone_word *w, uint32_t *ttl_s) MUST_CHECK;
-/* Decimal digits only, at most `max`. ERR_BADARG otherwise. */
+/* Parses an unsigned decimal number. Returns ERR_BADARG if it is invalid or above `max`. */
 int zone_word_number(const struct zone_word *w, uint64_t max, uint64_t *out) MUST_CHECK;
 
 #endif

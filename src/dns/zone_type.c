@@ -1,5 +1,5 @@
-/* The record types that rollcall knows in zone files: an example of their data for error texts, why some are refused,
- * and the wire shape that the answers built from them rely on. What no row names is opaque and passes as it is. */
+/* The known record types, with sample RDATA for error messages or the reason for rejecting them, and validation of the
+ * wire format that response building relies on. Unlisted types are accepted as opaque data. */
 #include "dns/zone_type.h"
 
 #include "dns/name.h"
@@ -48,7 +48,7 @@ bool zone_type_is_meta(uint16_t type)
     return type == 0 || type == DNS_OPT || (type >= 128 && type <= 255);
 }
 
-/* A whole number of character-strings (RFC 1035 section 3.3), at least one. */
+/* Returns whether the data consists of one or more complete character-strings (RFC 1035 section 3.3). */
 static bool is_strings(struct wire_reader *r)
 {
     do {
@@ -57,7 +57,7 @@ static bool is_strings(struct wire_reader *r)
     return !r->failed;
 }
 
-/* RFC 9460 section 2.2: each key once, in ascending order. */
+/* Returns whether the SvcParam keys are in strictly ascending order (RFC 9460 section 2.2). */
 static bool has_ascending_keys(struct wire_reader *r)
 {
     int32_t last = -1;

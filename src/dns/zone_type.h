@@ -1,4 +1,4 @@
-/* What a zone file may hold, by record type. */
+/* Per-type rules for the records in zone files. */
 #ifndef DNS_ZONE_TYPE_H
 #define DNS_ZONE_TYPE_H
 
@@ -8,15 +8,15 @@
 
 struct zone_type {
     uint16_t type;
-    const char *example; /* of its data, for error texts; NULL where refused */
-    const char *refused; /* why it may not be in a zone file, and what to do; NULL: it may */
+    const char *example; /* Sample RDATA for error messages, or NULL for an unsupported type. */
+    const char *refused; /* Error message if the type is not allowed in zone files, otherwise NULL. */
 };
 
-/* NULL for types about which nothing is to say: they are opaque. */
+/* Returns the rules for a type, or NULL if it has none and its RDATA is treated as opaque. */
 const struct zone_type *zone_type_find(uint16_t type);
-/* RFC 6895 section 3.1: numbers that are never data. */
+/* Returns whether this is a reserved, query or meta type, which cannot appear in a zone (RFC 6895 section 3.1). */
 bool zone_type_is_meta(uint16_t type);
-/* Whether rdata has the shape on which answers rely; true for opaque types. */
+/* Returns whether wire-format RDATA is well formed for its type. Always true for opaque types. */
 bool zone_type_is_sound(uint16_t type, const uint8_t *wire, size_t len);
 
 #endif

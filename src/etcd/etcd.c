@@ -1,4 +1,4 @@
-/* What every kind of etcd client shares. */
+/* Code shared by all implementations of the etcd interface. */
 #include "etcd/etcd.h"
 
 #include <string.h>

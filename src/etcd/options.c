@@ -15,7 +15,7 @@
 static const char *const forms[] = {
     [IMPORT_SKYDNS] = "skydns", [IMPORT_ENDPOINTS] = "endpoints", [IMPORT_PLAIN] = "plain"};
 
-/* "plain:/svc", "plain:=user_service|video_service" */
+/* Parses one import or export element, such as "plain:/svc" or "plain:=user_service|video_service". */
 static int import_parse(const char *text, struct config_import *out, struct err *e)
 {
     size_t form = 0, len = strcspn(text, ":");
@@ -255,7 +255,7 @@ static int verify_identity(const struct draft_section *s, const struct config_et
     return 0;
 }
 
-/* "/svc/", "/svc" and "/svc/eu" are all at or below "/svc/" */
+/* Returns true if `key` is at or below the path `other`, as "/svc/", "/svc" and "/svc/eu" are for "/svc/". */
 static bool is_within(const char *key, size_t key_len, const char *other, size_t len)
 {
     while (len > 0 && other[len - 1] == '/')
@@ -263,7 +263,7 @@ static bool is_within(const char *key, size_t key_len, const char *other, size_t
     return key_len >= len && memcmp(key, other, len) == 0 && (key_len == len || key[len] == '/');
 }
 
-/* Each argument is a key prefix or a list of keys, such as "web|api". */
+/* Returns true if two sets of keys overlap. Each argument is a key prefix or a list of keys, such as "web|api". */
 static bool has_common(const char *a, const char *b)
 {
     for (size_t n; *a != '\0'; a += n + (a[n] == '|')) {

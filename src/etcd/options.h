@@ -6,20 +6,20 @@
 
 enum config_import_form { IMPORT_SKYDNS, IMPORT_ENDPOINTS, IMPORT_PLAIN };
 
-struct config_import { /* "skydns:/skydns", "plain:=user_service|video_service" */
+struct config_import { /* One import or export element, such as "skydns:/skydns" or "plain:=web|api". */
     enum config_import_form form;
-    bool is_names;   /* `where` lists service names, each of which is a key */
-    char where[256]; /* the key prefix */
+    bool is_names;   /* `keys` lists service names, each of which is an etcd key. */
+    char where[256]; /* The key prefix, or service names separated by '|'. */
 };
 
 struct config_etcd {
     char *endpoints[CONFIG_LIST_MAX]; /* "10.0.0.5:2379", "[2001:db8::5]:2379", "etcd-1.example:2379" */
     size_t n_endpoints;
     char *prefix;
-    char *node;    /* NULL: the host's name */
-    char *address; /* "10.0.0.5:5380"; NULL: config_node_listener finds one */
+    char *node;    /* Node name, or NULL to use the host name. */
+    char *address; /* Advertised address, such as "10.0.0.5:5380"; if NULL, config_node_listener selects one. */
     uint32_t session_s, freshness_ms, stale_ms, compact_ms;
-    uint64_t quota; /* bytes */
+    uint64_t quota; /* etcd's storage quota, in bytes. */
     bool has_tls;
     char *ca_file, *cert_file, *key_file;
     char *user, *password_file;

@@ -1,10 +1,10 @@
-/* Which keys are to be there.
+/* Determines which exported keys should exist.
  *
- * The happy path: an instance changes, its key in each form is due, and is written at the end of the turn. Who becomes
- * the writer walks over the registry once, a slice in each turn.
+ * When an instance changes, its key in each format is queued and written at the end of the event loop iteration. A
+ * process that becomes the writer scans the whole registry, one slice per iteration.
  *
- * What can go wrong: options of services change, or their guard begins, and with it what is answered of many: another
- * walk. Memory runs out: another walk, later; to take a key away needs none. */
+ * Changed service options and protection mode can affect many instances, so they trigger another scan. Running out of
+ * memory triggers a delayed scan; removing a key needs no memory. */
 #include "etcdsync/export_private.h"
 
 #include <stdlib.h>
@@ -12,8 +12,8 @@
 
 #include "base/hash.h"
 
-#define SLICE    500  /* instances of a walk in a turn */
-#define PAUSE_MS 1000 /* after memory ran out */
+#define SLICE    500  /* Maximum instances scanned per event loop iteration. */
+#define PAUSE_MS 1000 /* Delay before a new scan after running out of memory. */
 
 /* ── keys ── */
 
@@ -63,7 +63,7 @@ static struct export_key *make(struct export *x, const struct import_source *s, 
 
 /* ── instances ── */
 
-/* `desc` NULL: it is to have no key. */
+/* Sets the desired state of an instance's key in one export target. A NULL `desc` deletes the key. */
 static int want_one(struct export *x, const struct import_source *s, const struct service *service, const char *id,
                     struct description *desc)
 {
@@ -122,7 +122,7 @@ void export_change(struct export *x, const struct effect *change)
         look_at(x, i);
 }
 
-/* ── all of them ── */
+/* ── full scan and lifecycle ── */
 
 static void end_walk(struct export *x)
 {
@@ -150,7 +150,7 @@ static void walk(struct export *x)
     }
 }
 
-/* What is there stays there, for the next writer, or until the lease ends. */
+/* Drops the local state. The keys stay in etcd until the next writer takes them over or the lease expires. */
 static void forget(struct export *x)
 {
     end_walk(x);

@@ -1,12 +1,11 @@
-/* Keys and values in the forms that others read.
+/* Formats exported keys and values.
  *
  *     skydns     /skydns/local/service/web/rollcall-a   {"host":"10.0.0.5","port":8080,
  *                                                        "priority":10,"weight":100,"ttl":30}
  *     endpoints  /services/web/rollcall-a               {"Op":0,"Addr":"10.0.0.5:8080","Metadata":null}
  *     plain      /svc/web/rollcall-a                    10.0.0.5:8080
  *
- * An instance is one key and one address, of IPv4 if it has one: two keys would get it twice its share of the
- * clients. */
+ * Each instance has one key with one address, preferably IPv4. Two keys would double its share of the traffic. */
 #include <ctype.h>
 #include <inttypes.h>
 #include <stdio.h>
@@ -16,11 +15,11 @@
 #include "base/json.h"
 #include "etcdsync/export.h"
 
-#define LABEL_MAX 63 /* RFC 1035 section 2.3.4: CoreDNS makes a name of the key */
-#define LONG_KEPT 37 /* of an id that is too long behind IMPORT_OWN */
+#define LABEL_MAX 63 /* DNS label limit (RFC 1035 section 2.3.4), since CoreDNS derives a name from the key. */
+#define LONG_KEPT 37 /* An ID that is too long for a label is cut to this length and followed by a hash. */
 
-/* What SkyDNS takes for a priority and a weight that nobody gave. Ours are 0 and 1. So instances that are registered
- * here and those that others write get equal shares. */
+/* The SkyDNS defaults. rollcall's defaults (priority 0, weight 1) are mapped to these, so that exported instances get
+ * the same share of traffic as those that other programs write. */
 #define SKYDNS_PRIORITY 10
 #define SKYDNS_WEIGHT   100
 
@@ -60,14 +59,14 @@ size_t export_key(const struct import_source *s, const struct service *service, 
     size_t at = s->from_len;
     memcpy(out, s->from, at);
     for (const char *c = service->name; !s->is_name && *c != '\0'; c++)
-        out[at++] = s->form == IMPORT_SKYDNS ? (char)tolower((unsigned char)*c) : *c; /* as CoreDNS asks */
+        out[at++] = s->form == IMPORT_SKYDNS ? (char)tolower((unsigned char)*c) : *c; /* CoreDNS needs lower case. */
     out[at++] = '/';
     return at + write_label(id, out + at);
 }
 
 /* ── values ── */
 
-/* "10.0.0.5:8080", "[2001:db8::5]:8080", "db1.example.com:5432"; without a port the address alone. */
+/* Appends "10.0.0.5:8080", "[2001:db8::5]:8080" or "db1.example.com:5432", or only the address if the port is 0. */
 static void add_pair(const struct description *d, struct buf *out)
 {
     char address[ADDRESS_TEXT_MAX];
@@ -78,8 +77,7 @@ static void add_pair(const struct description *d, struct buf *out)
         buf_printf(out, strchr(address, ':') != NULL ? "[%s]:%u" : "%s:%u", address, d->port);
 }
 
-/* Metadata stays null: Go clients get a map from an object there, and those of gRPC that compare it end with a
- * panic. */
+/* Metadata is always null, because Go decodes an object as a map, and gRPC clients panic when they compare maps. */
 static void add_endpoint(const struct description *d, struct buf *out)
 {
     buf_puts(out, "{\"Op\":0,\"Addr\":\"");
@@ -87,12 +85,12 @@ static void add_endpoint(const struct description *d, struct buf *out)
     buf_puts(out, "\",\"Metadata\":null}");
 }
 
-/* The ttl must be there: without it CoreDNS takes the number of the key's lease for one. */
+/* "ttl" is always written, because CoreDNS would otherwise use the key's lease ID as the TTL. */
 static void add_skydns(const struct description *d, uint32_t ttl_s, struct buf *out)
 {
     char address[ADDRESS_TEXT_MAX];
     const char *text = description_meta(d, "text");
-    unsigned priority = d->priority + SKYDNS_PRIORITY; /* CoreDNS keeps 16 bits of it */
+    unsigned priority = d->priority + SKYDNS_PRIORITY; /* Clamped below, because CoreDNS truncates it to 16 bits. */
     struct json j = json_begin(out, false);
     json_open(&j, NULL, '{');
     json_text(&j, "host", description_target(d, NULL, address));

@@ -1,23 +1,23 @@
-/* Shared by export.c (which keys are to be there) and export_write.c (how they get there). */
+/* Shared by export.c, which determines the desired keys, and export_write.c, which writes them to etcd. */
 #ifndef ETCDSYNC_EXPORT_PRIVATE_H
 #define ETCDSYNC_EXPORT_PRIVATE_H
 
 #include "base/buf.h"
 #include "etcdsync/export.h"
 
-#define EXPORT_BATCH 100 /* keys of a transaction: what is within one counts as well toward ETCD_TXN_OPS */
+#define EXPORT_BATCH 100 /* Keys per transaction. Nested operations also count toward ETCD_TXN_OPS. */
 
 struct export_key {
-    struct map_node node; /* in x->keys, by its bytes */
-    struct list link;     /* in x->due or x->settled; alone while it is on its way */
+    struct map_node node; /* In export.keys, by key. */
+    struct list link;     /* In export.pending or export.synced; unlinked while in flight. */
     const struct import_source *source;
-    struct description *desc; /* a reference: what it is to say. NULL: it is to go */
-    uint64_t seen_ms;         /* when it was last compared */
-    int64_t mod;              /* its revision, as last seen; 0: there was no such key */
-    int64_t lease;            /* on which it may hang; 0: it was never written */
+    struct description *desc; /* Reference to the spec to export, or NULL if the key should be deleted. */
+    uint64_t seen_ms;         /* When the key was last written or verified. */
+    int64_t mod;              /* Last known etcd revision of the key, or 0 if it did not exist. */
+    int64_t lease;            /* Lease of the latest put that was sent, or 0 if the key was never written. */
     uint32_t ttl_s;
     uint16_t len;
-    bool is_said; /* etcd has what it is to say */
+    bool is_said; /* etcd has the desired value. */
     char key[];
 };
 
@@ -32,32 +32,32 @@ struct export
 
     struct map keys;
     struct list due;
-    struct list settled; /* those seen longest ago first */
+    struct list settled; /* Up-to-date keys, least recently verified first. */
 
-    struct registry_cursor walk; /* is_walking */
+    struct registry_cursor walk; /* Position of the registry scan; valid while is_walking. */
     bool is_walking;
-    uint64_t walk_ms; /* when to begin again; UINT64_MAX: no need */
+    uint64_t walk_ms; /* When to start the next registry scan, or UINT64_MAX if none is needed. */
 
-    int64_t lease;               /* 0: none yet */
-    int64_t former;              /* of another writer, with keys that are to be on ours; 0: none */
-    uint64_t former_ms;          /* not before: to keep it */
-    bool has_taken_over;         /* all keys are on our lease, or were once */
-    uint64_t lease_ms, write_ms; /* not before these */
-    uint64_t doubt_ms;           /* until then a write that nobody knows of may still be done */
+    int64_t lease;               /* ID of this writer's etcd lease, or 0 if not granted yet. */
+    int64_t former;              /* Lease of a previous writer whose keys are being taken over, or 0. */
+    uint64_t former_ms;          /* Earliest time of the next keepalive for old_lease. */
+    bool has_taken_over;         /* All keys have been moved to this writer's lease at least once. */
+    uint64_t lease_ms, write_ms; /* Earliest times of the next lease call and the next batch. */
+    uint64_t doubt_ms;           /* Until this time, a write with an unknown outcome may still commit. */
     bool is_leasing, is_writing, is_failing;
-    struct export_key *batch[EXPORT_BATCH]; /* on its way; NULL: forgotten meanwhile */
+    struct export_key *batch[EXPORT_BATCH]; /* Keys in flight. An entry is NULL if the key has been freed. */
     size_t n_batch;
     struct buf values;
     struct export_counts counts;
     struct import_source sources[];
 };
 
-/* export.c */
+/* export.c: queue a key for writing, mark it as verified, or unlink and free it. */
 void export_key_due(struct export *x, struct export_key *k);
 void export_key_settle(struct export *x, struct export_key *k);
 void export_key_free(struct export *x, struct export_key *k);
 
-/* export_write.c */
+/* export_write.c: export_write maintains the lease and sends a batch; export_write_ms returns when it is next due. */
 void export_write_due(struct export *x);
 uint64_t export_write_ms(const struct export *x);
 

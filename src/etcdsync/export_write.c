@@ -1,29 +1,28 @@
-/* How keys get into etcd: a lease, and one batch at a time.
+/* Writes the exported keys to etcd under one lease, one batch at a time. A batch is a transaction with a nested
+ * transaction for each of up to EXPORT_BATCH keys:
  *
- * The happy path: up to EXPORT_BATCH keys that are due go out in one transaction, each as one of its own:
- *
- *     compare    MOD(key) == as last seen
+ *     compare    MOD(key) == last known revision
  *     then       put or delete
- *     otherwise  get: it is due again, and compared with that
+ *     otherwise  get; the key is queued again with the revision found
  *
- * So whatever was sent before and arrives late changes nothing: a put by a process that had this office before, or one
- * whose answer was lost.
+ * The comparison makes delayed writes harmless, whether they come from a previous writer or their response was lost.
  *
- * What can go wrong: an answer is lost. All of its keys are due again. Where a put was to make a key, and the key is to
- * go now, nothing is there either way, so the late put would find what it compares with: such a key is taken away once
- * more LOOK_MS later. The lease ends, because etcd was away: another one, and all is written again. Who had this office
- * before left so many keys that their lease would end before all have ours: it is kept alive until then. Somebody
- * changes or deletes a key of ours: each is looked at every LOOK_MS. If another registry writes the same key, who wrote
- * last has it, as its lease tells; the other one writes when it is gone. */
+ * - If a response is lost, all keys of the batch are queued again. A delayed create could still commit after the key is
+ *   deleted, because the key is absent again, so the delete is repeated VERIFY_MS later.
+ * - If the lease expires during an etcd outage, all keys are rewritten under a new lease.
+ * - A previous writer's lease is kept alive until all keys are taken over, which may take longer than its TTL.
+ * - Each key is verified every VERIFY_MS, in case another program has changed or deleted it.
+ * - If two registries export the same key, the last writer keeps it, as the key's lease shows. The other registry
+ *   writes it again when it disappears. */
 #include "etcdsync/export_private.h"
 
 #define CALL_MS   5000
-#define PAUSE_MS  1000 /* after something has failed */
+#define PAUSE_MS  1000 /* Delay after a failed etcd call. */
 #define LOOK_MS   60000
-#define RENEWALS  3    /* of the lease in its time */
-#define FORMER_MS 5000 /* between two renewals of another writer's */
+#define RENEWALS  3    /* Number of keepalives per lease TTL. */
+#define FORMER_MS 5000 /* Keepalive interval for a previous writer's lease. */
 
-/* ── telling ── */
+/* ── status reporting ── */
 
 static void fail(struct export *x, const char *why)
 {
@@ -43,7 +42,7 @@ static void succeed(struct export *x)
 
 /* ── the lease ── */
 
-/* When to ask for it next. */
+/* Schedules the next grant or keepalive. */
 static void lease_again(struct export *x, int code, int64_t ttl_s)
 {
     x->is_leasing = false;
@@ -56,7 +55,7 @@ static void on_granted(void *arg, int code, const char *why, int64_t lease, int6
     lease_again(x, code, ttl_s);
     if (code != 0) {
         fail(x, why);
-    } else if (x->is_writer) { /* else it ends by itself */
+    } else if (x->is_writer) { /* Otherwise the unused lease expires by itself. */
         x->lease = lease;
         while (!list_is_empty(&x->settled))
             export_key_due(x, CONTAINER_OF(x->settled.next, struct export_key, link));
@@ -70,10 +69,10 @@ static void on_kept(void *arg, int code, const char *why, int64_t lease, int64_t
     (void)lease;
     if (code == 0 && ttl_s == 0)
         x->lease = 0;
-    lease_again(x, code, x->lease != 0 ? ttl_s : 0); /* it may have been forgotten meanwhile */
+    lease_again(x, code, x->lease != 0 ? ttl_s : 0); /* If there is no lease any more, request one immediately. */
     if (code != 0)
         fail(x, why);
-    else if (list_is_empty(&x->due) && !x->is_writing) /* else that tells */
+    else if (list_is_empty(&x->due) && !x->is_writing) /* With writes pending, their result decides instead. */
         succeed(x);
     x->sink.wake(x->sink.arg);
 }
@@ -91,10 +90,10 @@ static void keep(struct export *x)
 
 static void on_former_kept(void *arg, int code, const char *why, int64_t lease, int64_t ttl_s)
 {
-    (void)arg, (void)code, (void)why, (void)lease, (void)ttl_s; /* it was a favour */
+    (void)arg, (void)code, (void)why, (void)lease, (void)ttl_s; /* The keepalive is best effort. */
 }
 
-/* Only while the keys that were there are taken over: then it ends, with those that nobody knows. */
+/* Keeps the previous writer's lease alive until the takeover is complete. Obsolete keys then expire with it. */
 static void keep_former(struct export *x)
 {
     if (list_is_empty(&x->due) && !x->is_writing && !x->is_walking)
@@ -105,9 +104,9 @@ static void keep_former(struct export *x)
     x->etcd->vtable->keepalive(x->etcd, x->former, CALL_MS, on_former_kept, x);
 }
 
-/* ── a batch ── */
+/* ── batches ── */
 
-/* It is gone. If a put may still be on its way it is taken away once more. */
+/* Frees a deleted key, or keeps it for a second delete if a put with an unknown outcome may still commit. */
 static void end(struct export *x, struct export_key *k)
 {
     if (x->now_ms < x->doubt_ms)
@@ -116,10 +115,11 @@ static void end(struct export *x, struct export_key *k)
         export_key_free(x, k);
 }
 
-/* `kv`: what is there in place of what was expected; NULL: nothing. */
+/* Handles the key that a verification or a failed comparison has read. `kv` is NULL if the key is absent. */
 static void take_found(struct export *x, struct export_key *k, const struct etcd_kv *kv)
 {
-    /* a copy that somebody made has none, and would stay */
+    /* A key without a lease is a copy, such as from `etcdctl make-mirror`. Treat it as ours, or it would stay
+     * forever. */
     bool is_ours = kv != NULL && (kv->lease == x->lease || kv->lease == 0);
     if (kv != NULL && !is_ours)
         x->former = kv->lease;
@@ -156,7 +156,7 @@ static void on_written(void *arg, int code, const char *why, const struct etcd_t
     } else {
         fail(x, why);
         x->doubt_ms = x->now_ms + LOOK_MS;
-        x->lease_ms = x->now_ms; /* is it still there? */
+        x->lease_ms = x->now_ms; /* Check immediately whether the lease still exists. */
     }
     for (size_t i = 0; i < x->n_batch; i++) {
         struct export_key *k = x->batch[i];
@@ -175,12 +175,12 @@ static void on_written(void *arg, int code, const char *why, const struct etcd_t
     x->sink.wake(x->sink.arg);
 }
 
-/* Of each key in a batch. */
+/* The nested transaction for one key of a batch. */
 struct export_txn {
     struct etcd_compare compare;
     struct etcd_op change, get;
     struct etcd_txn txn;
-    size_t value; /* where it begins in x->values */
+    size_t value; /* Offset of the key's value in export.values. */
 };
 
 static void prepare(struct export *x, struct export_key *k, struct export_txn *p)
@@ -202,7 +202,8 @@ static void prepare(struct export *x, struct export_key *k, struct export_txn *p
                                .n_otherwise = 1};
 }
 
-/* Who is looked at takes others along, so that they are looked at together from then on. */
+/* Returns the next key to write or verify, or NULL. Keys at half of VERIFY_MS join a batch that is being sent anyway,
+ * so that verifications are grouped. */
 static struct list *next_due(const struct export *x, bool is_first)
 {
     struct list *oldest = x->settled.next;

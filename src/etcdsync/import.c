@@ -1,10 +1,8 @@
-/* Which key has which instance.
+/* Maps imported etcd keys to instances. A new key adds an instance, and deleting the key removes it.
  *
- * The happy path: a key is new, its value is read, its instance is placed; the key goes, and the instance with it.
- *
- * What can go wrong: a value that means nothing, or that the registry refuses, is told of once, until it says something
- * else. Two keys name the same instance: the second one waits. What waits is tried again a second after something has
- * gone. */
+ * A value that is invalid or that the registry rejects is reported once, until the error changes. If two keys define
+ * the same instance, the second is rejected. Rejected instances are retried one second after any instance is
+ * removed. */
 #include "etcdsync/import_private.h"
 
 #include <stdlib.h>
@@ -14,9 +12,9 @@
 
 #define RETRY_MS 1000
 
-/* ── telling ── */
+/* ── error reporting ── */
 
-/* What is wrong, but not with which value, which is in quotes: some programs write another one each second. */
+/* Hashes an error message to suppress repeats. Omits the quoted value, which some programs change every second. */
 static uint64_t hash_reason(const char *why)
 {
     const char *value = strchr(why, '"'), *rest = strrchr(why, '"');
@@ -36,7 +34,7 @@ static void tell(struct import_key *k, const char *why)
 
 /* ── instances ── */
 
-/* Service and id as they are compared: case folded, '_' as '-'. */
+/* Service name and instance ID, normalised for comparison: lower case, with '_' as '-'. */
 struct name {
     size_t len;
     char text[SERVICE_NAME_MAX + INSTANCE_ID_MAX + 2];
@@ -67,7 +65,7 @@ static uint64_t hash_of(const struct import *m, const struct name *name)
     return hash_bytes(name->text, name->len, m->options.seed);
 }
 
-/* The key that has this instance; NULL: none. */
+/* Returns the key that currently defines the named instance, or NULL. */
 static struct import_key *find_owner(const struct import *m, const struct name *name, uint64_t hash)
 {
     MAP_FOR_EACH_HASH (struct import_key, key, &m->places, place, hash)
@@ -97,7 +95,7 @@ static void retry_soon(struct import *m)
     m->sink.wake(m->sink.arg);
 }
 
-/* ERR_NOMEM: it still is. */
+/* Removes the key's instance from the sink, if it was added. On ERR_NOMEM the instance stays. */
 static int take(struct import_key *k)
 {
     struct import *m = k->range->import;
@@ -111,7 +109,7 @@ static int take(struct import_key *k)
     return 0;
 }
 
-/* Also if it is: what the key says may have changed. */
+/* Adds the key's instance to the sink, or updates it if it was already added. */
 static int place(struct import_key *k)
 {
     struct import *m = k->range->import;
@@ -235,7 +233,7 @@ int import_sweep(struct import_range *r)
     return rc;
 }
 
-/* ── all of it ── */
+/* ── lifecycle ── */
 
 int import_new(const struct import_options *o, const struct import_sink *sink, struct etcd *etcd, struct import **out)
 {

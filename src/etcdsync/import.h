@@ -1,13 +1,14 @@
-/* Instances that others write to etcd, without knowing of us: keys of SkyDNS, CoreDNS and ExternalDNS, endpoints of
- * etcd's own naming package, and the plain "host:port" of home-made registries.
+/* Imports instances that other programs write to etcd: the keys of SkyDNS, CoreDNS and ExternalDNS, the endpoints of
+ * etcd's naming package, and the plain "host:port" values of custom registries.
  *
- *     [etcd] import ──► sources ──► each: all of it once (range), then every change (watch)
- *                                      └► key and value ──► service and description ──► sink: place, take
+ *     [etcd] import ──► sources ──► for each: one full read (resync), then a watch
+ *                                      └► key and value ──► service and instance spec ──► sink: add, withdraw
  *
- * An instance is there while its key is, so the etcd lease of the key is its lease. While etcd does not answer all
- * stays as it is. A value that means nothing is told of once and skipped; of two keys that name the same instance the
- * first one has it, until it goes. A pure step: time is an argument, and etcd is a table of functions
- * (etcd/etcd.h). */
+ * An instance exists as long as its key, so the key's etcd lease acts as its lease. Instances stay unchanged while etcd
+ * is unavailable. An invalid value is reported once and skipped. If two keys define the same instance, the first wins
+ * until it is deleted.
+ *
+ * This code performs no I/O: the time is an argument, and etcd is a function table (etcd/etcd.h). */
 #ifndef ETCDSYNC_IMPORT_H
 #define ETCDSYNC_IMPORT_H
 
@@ -18,74 +19,74 @@
 #include "etcd/options.h"
 #include "registry/registry.h"
 
-#define IMPORT_KEY_MAX 512         /* bytes; longer ones are skipped */
-#define IMPORT_OWN     "rollcall-" /* the last part of a key that begins so was written by export.h: it is not read */
+#define IMPORT_KEY_MAX 512         /* Maximum key length in bytes. Longer keys are skipped. */
+#define IMPORT_OWN     "rollcall-" /* Starts the last component of exported keys, which the import skips. */
 
-/* A range of keys, each of which continues with the name of a service: "/svc/" + "web/10.0.0.5:8080". */
+/* A range of etcd keys in which a service name follows the prefix: "/svc/" + "web/10.0.0.5:8080". */
 struct import_source {
     enum config_import_form form;
-    bool is_name;   /* `from` is the whole name: "web", and the keys "web/..." */
-    bool is_marked; /* instances say which key they are, as metadata META_ETCD_KEY */
+    bool is_name;   /* `prefix` is itself the service name: "web" covers the keys "web" and "web/...". */
+    bool is_marked; /* Each instance records its etcd key in the metadata META_ETCD_KEY. */
     uint16_t from_len;
     char from[IMPORT_KEY_MAX];
 };
 
-/* What `n` elements of [etcd] import mean; skydns has a source for each of the domains. `*out` is the caller's to free.
- * ERR_NOMEM. */
+/* Expands `n` elements of [etcd] import or export into sources; skydns yields one per domain. The caller frees `*out`.
+ * Returns 0 or ERR_NOMEM. */
 int import_sources(const struct config_import *imports, size_t n, const struct dns_name *domains, size_t n_domains,
                    struct import_source **out, size_t *n_out) MUST_CHECK;
 
 struct import_instance {
     char service[SERVICE_NAME_MAX + 1];
-    struct description *desc; /* a reference */
+    struct description *desc; /* Holds a reference. */
 };
 
-/* What a key says. ERR_BADARG, ERR_LIMIT: nothing that can be registered, and why. ERR_NOTFOUND: it is not about an
- * instance, as texts that ExternalDNS keeps for itself. ERR_NOMEM. */
+/* Parses a key and its value into an instance. Returns 0, ERR_NOMEM, ERR_BADARG or ERR_LIMIT if the instance is
+ * invalid, or ERR_NOTFOUND if the key describes no instance, like the TXT ownership records of ExternalDNS. */
 int import_read(const struct import_source *s, const struct description_limits *limits, const struct etcd_kv *kv,
                 struct import_instance *out, struct err *e) MUST_CHECK;
 
-/* Is it one of those that are registered, or placed, for a key? */
+/* Returns true if the instance was imported from an etcd key. */
 bool import_made(const struct registry *r, const struct instance *i);
 
 struct import_sink {
     void *arg;
-    /* `key`: for people. It replaces what was placed of the same id. ERR_BADARG, ERR_LIMIT with a text: it cannot be,
-     * now; it is tried again when something has gone. ERR_NOMEM: it is tried again soon. */
+    /* Adds or replaces an instance; `key` is for messages. After ERR_BADARG or ERR_LIMIT, with a message in `e`, the
+     * call is retried once another instance has been removed. After ERR_NOMEM it is retried soon. */
     int (*place)(void *arg, const struct import_instance *i, const char *key, struct err *e);
-    int (*take)(void *arg, const struct import_instance *i); /* 0 or ERR_NOMEM */
-    /* `key` NULL: etcd itself is meant. `why` NULL: it is well again. */
+    int (*take)(void *arg, const struct import_instance *i); /* Removes an instance. Returns 0 or ERR_NOMEM. */
+    /* Reports a skipped key, or an etcd failure if `key` is NULL. A NULL `reason` reports that etcd has recovered. */
     void (*tell)(void *arg, const char *key, const char *why);
-    void (*wake)(void *arg); /* import_turn has work */
+    void (*wake)(void *arg); /* Requests a call of import_tick. */
 };
 
 struct import_options {
-    const struct import_source *sources; /* copied */
+    const struct import_source *sources; /* The array is copied. */
     size_t n_sources;
     struct description_limits limits;
-    uint64_t seed; /* for hashing names */
+    uint64_t seed; /* Hash table seed. */
 };
 
 struct import;
 
-/* `etcd` is borrowed. ERR_NOMEM. */
+/* Creates an importer that borrows `etcd`. Returns 0 or ERR_NOMEM. */
 int import_new(const struct import_options *o, const struct import_sink *sink, struct etcd *etcd,
                struct import **out) MUST_CHECK;
-/* Ends its watches; calls on their way must not end after it. NULL is allowed. */
+/* Cancels the watches and frees the importer. Callbacks of pending etcd calls must not run afterwards. Accepts NULL. */
 void import_free(struct import *m);
-/* Does what is due; and when that is the next time: UINT64_MAX: when woken. */
+/* import_tick runs due work. import_next_ms returns the time of the next tick, or UINT64_MAX to wait for `wake`. */
 void import_turn(struct import *m, uint64_t now_ms);
 uint64_t import_next_ms(const struct import *m);
 
-/* What is placed: by name, in any case and with '_' or '-' (NULL: nothing of it is), and one after the other (NULL
- * starts, NULL ends). Valid until the next turn. */
+/* import_find returns an imported instance or NULL; it ignores case and treats '_' as '-'. import_each iterates over
+ * all of them, starting and ending with NULL. The results are valid until the next event loop iteration. */
 const struct import_instance *import_find(const struct import *m, const char *service, const char *id);
 const struct import_instance *import_each(const struct import *m, const struct import_instance *after);
 
 struct import_counts {
-    uint64_t keys, instances; /* known; placed */
-    uint64_t copies;          /* of all keys of a source, since the start */
-    bool is_complete;         /* each source was read once */
+    uint64_t keys, instances; /* Number of tracked etcd keys, and of instances imported from them. */
+    uint64_t copies;          /* Full reads of a source since startup. */
+    bool is_complete;         /* Every source has been read completely at least once. */
 };
 void import_counts(const struct import *m, struct import_counts *out);
 

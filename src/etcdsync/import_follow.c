@@ -1,18 +1,16 @@
-/* A source, kept: all of it once, at one revision, then every change from the next one on.
+/* Keeps one import source in sync: a full read at one revision (a resync) in pages of PAGE keys, then a watch from the
+ * next revision.
  *
- * The happy path: pages of PAGE keys, then a watch.
- *
- * What can go wrong: the watch ends, because a connection did: it begins again where it ended, if this is still the
- * etcd that we know and no revision went back. Else, and when etcd has dropped the changes that are missing, all is
- * copied again; keys that have not changed cost little then. Some versions of etcd have lost events: each LOOK_MS the
- * keys are counted. */
+ * After a lost connection, the watch resumes where it stopped, provided that the etcd cluster ID is unchanged and the
+ * revision has not decreased. Otherwise, or if the missing revisions are compacted, the source is resynced, which is
+ * cheap for unchanged keys. Some etcd versions lose events, so the key count is verified every AUDIT_MS. */
 #include "etcdsync/import_private.h"
 
 #include <string.h>
 
 #define PAGE     5000
 #define CALL_MS  5000
-#define PAUSE_MS 1000 /* after something has failed */
+#define PAUSE_MS 1000 /* Delay before a retry after a failure. */
 #define LOOK_MS  60000
 
 static size_t range_end(const struct import_range *r, char *end)
@@ -21,11 +19,11 @@ static size_t range_end(const struct import_range *r, char *end)
     if (!s->is_name)
         return etcd_prefix_end(s->from, s->from_len, end);
     memcpy(end, s->from, s->from_len);
-    end[s->from_len] = '/' + 1; /* behind "name/..." */
+    end[s->from_len] = '/' + 1; /* The first key after all "name/..." keys. */
     return s->from_len + 1U;
 }
 
-/* False: it did not answer. One line when that begins, and one when it ends. */
+/* Returns true if the etcd call succeeded. Reports the start and the end of an outage once each. */
 static bool has_answered(struct import_range *r, int code, const char *why)
 {
     struct import *m = r->import;
@@ -53,9 +51,9 @@ static void copy_again(struct import_range *r)
     pause_for(r, PAUSE_MS);
 }
 
-/* ── the copy ── */
+/* ── resync ── */
 
-/* The next page begins with the smallest key behind this one: that has a zero more. */
+/* Sets the start of the next page to the successor of the key `last`, by appending a zero byte. */
 static void next_after(struct import_range *r, const struct etcd_kv *last)
 {
     bool is_long = last->key_len >= sizeof(r->next);
@@ -117,7 +115,7 @@ static void read_page(struct import_range *r)
     r->import->etcd->vtable->range(r->import->etcd, &page, CALL_MS, page_done, r);
 }
 
-/* ── following it ── */
+/* ── watch ── */
 
 static void on_events(void *arg, const struct etcd_header *header, const struct etcd_event *events, size_t n)
 {
@@ -126,7 +124,7 @@ static void on_events(void *arg, const struct etcd_header *header, const struct 
     (void)header;
     for (size_t i = 0; i < n && rc == 0; i++) {
         const struct etcd_kv *kv = &events[i].kv;
-        if (kv->mod_revision > r->received) /* else it is told twice */
+        if (kv->mod_revision > r->received) /* Skip repeated events. */
             rc = events[i].is_delete ? import_drop(r, kv) : import_put(r, kv);
     }
     if (rc != 0)
@@ -159,7 +157,8 @@ static void watch(struct import_range *r)
     r->due_ms = r->import->now_ms + (r->watcher != NULL ? LOOK_MS : PAUSE_MS);
 }
 
-/* Is it the same etcd, and does it have as many keys? Changes on their way make another number once, not twice. */
+/* Checks the cluster ID, revision and key count. Undelivered events can explain one wrong count, so two are
+ * required. */
 static void look_done(void *arg, int code, const char *why, const struct etcd_range_result *found)
 {
     struct import_range *r = arg;
@@ -195,7 +194,7 @@ void import_follow(struct import_range *r)
         return;
     if (!r->has_copy)
         read_page(r);
-    else if (r->revision != 0) { /* it is new: nobody need look */
+    else if (r->revision != 0) { /* A resync has just completed, so the watch can start without an audit. */
         r->revision = 0;
         watch(r);
     } else {

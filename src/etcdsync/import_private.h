@@ -1,4 +1,4 @@
-/* Shared by import.c (which key has which instance) and import_follow.c (the copy of a source, and its watch). */
+/* Shared by import.c, which maps keys to instances, and import_sync.c, which reads and watches the sources. */
 #ifndef ETCDSYNC_IMPORT_PRIVATE_H
 #define ETCDSYNC_IMPORT_PRIVATE_H
 
@@ -8,34 +8,34 @@
 #include "etcdsync/import.h"
 
 struct import_key {
-    struct map_node node;  /* in m->keys, by its bytes */
-    struct map_node place; /* in m->places, by service and id, while is_placed */
+    struct map_node node;  /* In import.keys, by key. */
+    struct map_node place; /* In import.instances, by service and ID, while is_added. */
     struct import_range *range;
     int64_t mod;
-    uint64_t told; /* hash of what was last told of it; 0: nothing */
-    uint32_t copy; /* in which it was last seen */
+    uint64_t told; /* Hash of the last error reported for this key, or 0 if none. */
+    uint32_t copy; /* Resync generation in which the key was last seen. */
     bool is_placed;
-    struct import_instance instance; /* desc NULL: it says nothing of one */
+    struct import_instance instance; /* `desc` is NULL if the value does not describe a valid instance. */
     uint16_t len;
     char key[];
 };
 
-/* What is followed. */
+/* Synchronisation state of one import source. */
 struct import_range {
     struct import *import;
     struct import_source source;
     struct etcd_watcher *watcher;
-    uint64_t cluster; /* which etcd this is */
-    int64_t revision; /* of the copy being read; 0: none is */
-    int64_t received; /* all changes up to here are known */
-    uint64_t due_ms;  /* to try again, or to look whether all is as we think */
-    uint64_t n_keys;  /* of ours */
-    uint32_t copy;    /* counts them */
-    uint8_t n_odd;    /* looks in a row that found another number of keys */
+    uint64_t cluster; /* etcd cluster ID. */
+    int64_t revision; /* etcd revision of the resync in progress, or 0 if there is none. */
+    int64_t received; /* All changes up to this etcd revision have been applied. */
+    uint64_t due_ms;  /* Time of the next retry or audit. */
+    uint64_t n_keys;  /* Number of keys tracked for this source. */
+    uint32_t copy;    /* Number of resyncs started. */
+    uint8_t n_odd;    /* Consecutive audits in which etcd's key count differed from n_keys. */
     bool has_copy, is_asking;
-    bool is_known;     /* there was one */
-    bool has_long;     /* keys that are too long, and not counted */
-    uint16_t next_len; /* of the copy: where the next page begins */
+    bool is_known;     /* At least one resync has completed. */
+    bool has_long;     /* The source has oversized keys, which n_keys does not include. */
+    uint16_t next_len; /* Length of `next`, the first key of the resync's next page. */
     char next[IMPORT_KEY_MAX + 1];
 };
 
@@ -43,20 +43,20 @@ struct import {
     struct import_options options;
     struct import_sink sink;
     struct etcd *etcd;
-    /* retry_ms: when keys that could not be placed are tried again; UINT64_MAX: nothing has changed */
+    /* retry_ms is when rejected instances are retried, or UINT64_MAX if no retry is scheduled. */
     uint64_t now_ms, retry_ms;
     struct map keys, places;
     struct import_counts counts;
-    bool is_failing; /* etcd does not answer, and it was told */
+    bool is_failing; /* An etcd outage has been reported to the sink. */
     struct import_range ranges[];
 };
 
-/* import.c. ERR_NOMEM of all three: another copy mends it. */
-int import_put(struct import_range *r, const struct etcd_kv *kv) MUST_CHECK;  /* a key as it is now */
-int import_drop(struct import_range *r, const struct etcd_kv *kv) MUST_CHECK; /* its end */
-int import_sweep(struct import_range *r) MUST_CHECK; /* the copy is complete: what it did not have goes */
+/* import.c. These functions return 0 or ERR_NOMEM, after which the caller must resync. */
+int import_put(struct import_range *r, const struct etcd_kv *kv) MUST_CHECK;  /* Applies a new or changed key. */
+int import_drop(struct import_range *r, const struct etcd_kv *kv) MUST_CHECK; /* Applies a deletion. */
+int import_sweep(struct import_range *r) MUST_CHECK; /* Removes the keys that a completed resync did not find. */
 
-/* import_follow.c */
+/* import_sync.c. import_sync starts a source's next read, watch or audit when due; import_unwatch cancels its watch. */
 void import_follow(struct import_range *r);
 void import_unfollow(struct import_range *r);
 

@@ -1,7 +1,7 @@
-/* What a key and its value say, in each of the forms. The happy path: the key continues with the name of a service and,
- * behind a slash, with anything that tells its instances apart, which becomes the id; the value has address and port.
+/* Parses imported keys and values in each format. After the prefix, a key contains the service name, a slash and an
+ * arbitrary suffix, which becomes the instance ID. The value contains the address and port.
  *
- * What can go wrong: all of it is written by others, and nothing here ends anything but the one key. */
+ * The input is untrusted. An error affects only the key that is being parsed. */
 #include <jansson.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -10,11 +10,11 @@
 
 #include "etcdsync/import.h"
 
-#define MIDDLES_MAX 8  /* labels of a SkyDNS name between the service and its last one */
-#define META_MAX    32 /* members of an endpoint's metadata */
+#define MIDDLES_MAX 8  /* Maximum SkyDNS key components between the service and the last one that become tags. */
+#define META_MAX    32 /* Maximum metadata entries imported per instance. */
 #define NUMBERS     4
 
-/* The parts of a description while it is put together; `in` points to the others. */
+/* An instance spec under construction. `in` points into the other members, which provide the storage. */
 struct import_fields {
     struct description_input in;
     char address[CONFIG_HOST_MAX + 1], id[INSTANCE_ID_MAX + 1];
@@ -38,7 +38,8 @@ static int take_service(const char *name, size_t len, struct import_instance *ou
     return service_name_check(out->service, e);
 }
 
-/* A mark in the key needs no memory: it holds for every process, and after every restart. */
+/* Returns true if an export wrote the key. The marker is in the key itself, so it works across processes and
+ * restarts. */
 static bool is_own(const char *rest, const char *end)
 {
     const char *last = end;
@@ -47,7 +48,8 @@ static bool is_own(const char *rest, const char *end)
     return (size_t)(end - last) >= strlen(IMPORT_OWN) && memcmp(last, IMPORT_OWN, strlen(IMPORT_OWN)) == 0;
 }
 
-/* "eu/10.0.0.5:8080" is eu-10-0-0-5-8080. What would be no id, or a long one, is left to the address and the port. */
+/* Derives the instance ID from the key suffix: "eu/10.0.0.5:8080" becomes eu-10-0-0-5-8080. If the result is invalid or
+ * too long, the ID stays unset and defaults to the address and port. */
 static void take_id(const char *rest, size_t len, struct import_fields *p)
 {
     if (len == 0 || len > INSTANCE_ID_MAX)
@@ -62,7 +64,7 @@ static void take_id(const char *rest, size_t len, struct import_fields *p)
         p->in.id = p->id;
 }
 
-/* x.eu.web.service.local is "web/eu/x": found by eu.web.service.local, too. */
+/* Turns the inner components of a SkyDNS key into tags, so that eu.web.service.local also finds "web/eu/x". */
 static void take_middles(const char *rest, size_t len, struct import_fields *p)
 {
     const char *end = rest + len, *slash;
@@ -82,7 +84,7 @@ static void take_middles(const char *rest, size_t len, struct import_fields *p)
 
 /* ── values ── */
 
-/* "10.0.0.5:8080", "[2001:db8::5]:8080", "10.0.0.5" */
+/* Parses "10.0.0.5:8080", "[2001:db8::5]:8080" or "10.0.0.5". */
 static int take_pair(const char *text, size_t len, struct import_fields *p, struct err *e)
 {
     while (len > 0 && strchr(" \t\r\n", text[len - 1]) != NULL)
@@ -112,11 +114,11 @@ static int read_plain(const struct etcd_kv *kv, struct import_fields *p, json_t 
     return take_pair(kv->value, kv->value_len, p, e);
 }
 
-/* A member as text, whatever it is: if it is wrong that is said where it is read. NULL: it is not given, or 0. */
+/* Returns a JSON member of any type as a string, to be validated later. Returns NULL if it is absent, null or 0. */
 static const char *member(struct import_fields *p, unsigned i, const json_t *from, const char *key)
 {
     const json_t *value = json_object_get(from, key);
-    char *text = p->numbers[i]; /* of zeros, the last of which stays */
+    char *text = p->numbers[i]; /* Zero-initialised; the last byte is never overwritten. */
     if (value == NULL || json_is_null(value))
         return NULL;
     if (json_is_string(value))
@@ -131,9 +133,9 @@ static void add_meta(struct import_fields *p, const char *key, const char *text)
         p->meta[p->in.n_meta++] = (struct meta){.key = key, .value = text};
 }
 
-/* {"host": "10.0.0.5", "port": 8080, "priority": 10, "weight": 50, "ttl": 30, "text": "...", "group": "..."}. Who gives
- * neither priority nor weight has ours, so that instances of all kinds share a service. How long answers hold is the
- * service's own business here. */
+/* Parses {"host": "10.0.0.5", "port": 8080, "priority": 10, "weight": 50, "ttl": 30, "text": "...", "group": "..."}. A
+ * missing priority or weight gets rollcall's default, so that imported and registered instances share the traffic.
+ * "ttl" is ignored, because the service defines the TTL. */
 static int read_skydns(const struct etcd_kv *kv, struct import_fields *p, json_t *value, struct err *e)
 {
     (void)kv;
@@ -149,7 +151,7 @@ static int read_skydns(const struct etcd_kv *kv, struct import_fields *p, json_t
     return 0;
 }
 
-/* {"Op": 0, "Addr": "10.0.0.5:8080", "Metadata": {"zone": "eu"}} */
+/* Parses {"Op": 0, "Addr": "10.0.0.5:8080", "Metadata": {"zone": "eu"}}. */
 static int read_endpoint(const struct etcd_kv *kv, struct import_fields *p, json_t *value, struct err *e)
 {
     (void)kv;
@@ -186,7 +188,7 @@ int import_read(const struct import_source *s, const struct description_limits *
 {
     const struct form *form = &forms[s->form];
     struct import_fields p = {.in = {.n_tags = 0}};
-    /* etcd's word is not enough */
+    /* Do not trust etcd to return only keys with the requested prefix. */
     bool is_ours = kv->key_len >= s->from_len && memcmp(kv->key, s->from, s->from_len) == 0;
     if (!is_ours || (s->is_name && kv->key_len > s->from_len && kv->key[s->from_len] != '/'))
         return err_set(e, ERR_NOTFOUND, "the key is outside the import source");
@@ -218,7 +220,7 @@ int import_read(const struct import_source *s, const struct description_limits *
 
 /* ── sources ── */
 
-/* `where` without slashes at its end, and one. */
+/* Creates a source. Unless `prefix` is a service name, it is normalised to end with exactly one slash. */
 static struct import_source begin(const struct config_import *c, const char *where, size_t len, bool is_name)
 {
     struct import_source s = {.form = c->form, .is_name = is_name};
@@ -231,7 +233,7 @@ static struct import_source begin(const struct config_import *c, const char *whe
     return s;
 }
 
-/* "/skydns/" and service.local: "/skydns/local/service/" */
+/* Appends the labels of `domain` in reverse order: "/skydns/" and service.local give "/skydns/local/service/". */
 static void add_domain(struct import_source *s, const struct dns_name *domain)
 {
     const uint8_t *labels[DNS_NAME_MAX];
@@ -246,7 +248,7 @@ static void add_domain(struct import_source *s, const struct dns_name *domain)
     }
 }
 
-/* The sources of one element, or, without `out`, how many there are. */
+/* Expands one configured element into sources and returns their number. Only counts them if `out` is NULL. */
 static size_t expand(const struct config_import *c, const struct dns_name *domains, size_t n_domains,
                      struct import_source *out)
 {

@@ -1,17 +1,15 @@
-/* Keeps packets as they came, with the places of their TTLs: a hit is one copy and as many small writes as there are
- * records.
+/* Stores whole responses with the offsets of their TTL fields, so a hit costs one copy and one write per record.
  *
- *     entry │ key: flags, type, folded name │ packet │ places of TTLs │
+ *     entry │ key: flags, type, lower-case name │ packet │ TTL offsets │
  *
- * The whole answer lives as long as its shortest TTL. What is not kept: truncated answers, failures, a TTL of 0,
- * answers without what was asked for and without the SOA that says for how long (RFC 2308 section 5), also where a
- * CNAME leads there, and what cannot be read to its end.
+ * A response expires with its lowest TTL. Truncated, malformed and error responses are not cached. Neither are those
+ * with a TTL of 0, nor negative responses without an SOA (RFC 2308 section 5), even at the end of a CNAME chain.
  *
- * Of a failure only the fact is kept, for a second: a storm of questions for a name that fails is one query a second.
- * These facts have a table of their own, so that none of them takes the place of an answer. What fails over TCP may do
- * well over UDP, as where port 53 is blocked for TCP: a failure counts only for those who come the same way.
+ * A failure is cached for one second, so a flood of queries for a failing name causes one upstream query per second.
+ * Failures have a separate table and never evict responses. They are recorded per transport, because UDP may work where
+ * TCP port 53 is blocked.
  *
- * After its time an entry may stay to be given when no upstream answers (RFC 8767): with a TTL of 30 s, and EDE 3. */
+ * If no upstream responds, an expired entry may be served with a TTL of 30 s and EDE 3 (RFC 8767). */
 #include "forward/cache.h"
 
 #include <stdlib.h>
@@ -22,39 +20,39 @@
 #include "base/map.h"
 #include "dns/wire.h"
 
-#define TTL_MAX_S      86400 /* RFC 8767 section 4: a week at most */
-#define NEGATIVE_MAX_S 3600  /* RFC 2308 section 5: three hours at most */
-#define STALE_TTL_S    30    /* RFC 8767 section 4 */
-#define STALE_RETRY_MS 30000 /* section 5, failure recheck timer */
-#define FAILED_MS      1000  /* RFC 9520 section 3.2: at least */
-#define FAILURES       1024  /* a later one with the same place takes it */
-#define RECORDS_MAX    4096  /* of a packet that is kept */
-#define HOT_HITS       3     /* since it came: then another one is got in time */
-#define ENDING         10    /* that is, when a tenth of its time is left */
-#define MALLOC_BYTES   16    /* beside each block */
+#define TTL_MAX_S      86400 /* RFC 8767 section 4 recommends at most one week. */
+#define NEGATIVE_MAX_S 3600  /* RFC 2308 section 5 recommends at most three hours. */
+#define STALE_TTL_S    30    /* TTL in stale responses (RFC 8767 section 4). */
+#define STALE_RETRY_MS 30000 /* Failure recheck timer (RFC 8767 section 5). */
+#define FAILED_MS      1000  /* How long a failure is cached: the minimum in RFC 9520 section 3.2. */
+#define FAILURES       1024  /* Slots in the failure table. A new failure overwrites a colliding one. */
+#define RECORDS_MAX    4096  /* Responses with more records than this are not cached. */
+#define HOT_HITS       3     /* Hits that qualify an entry for a prefetch before it expires. */
+#define ENDING         10    /* A popular entry is prefetched in the last tenth of its TTL. */
+#define MALLOC_BYTES   16    /* Estimated allocator overhead per entry. */
 #define KEY_FIXED      8
 #define KEY_MAX        (KEY_FIXED + DNS_NAME_MAX)
 #define EDE_LEN        6
 
 struct cache_entry {
     struct map_node node;
-    struct list link; /* in c->used, the one that was asked for last at the end */
+    struct list link; /* In forward_cache.lru, with the most recently used entry last. */
     uint64_t came_ms, end_ms;
-    uint64_t failed_ms[2]; /* when it was last tried to get another one, by UDP and TCP; 0: that did not fail */
+    uint64_t failed_ms[2]; /* Time of the last failed refresh over UDP [0] and TCP [1], or 0 if none. */
     uint32_t hits;
-    uint16_t len, n_ttls, opt_at; /* opt_at: 0: there is none, or it is not the last record */
+    uint16_t len, n_ttls, opt_at; /* opt_at is the offset of the OPT record if it comes last, otherwise 0. */
     uint16_t key_len;
     uint8_t bytes[];
 };
 
 struct failure {
-    uint64_t hash; /* of a key and the transport: with 64 bits nobody meets another one's */
+    uint64_t hash; /* Hash of the cache key and transport. With 64 bits, collisions are negligible. */
     uint64_t end_ms;
     uint16_t rcode;
 };
 
 struct forward_cache {
-    struct failure failures[FAILURES]; /* by hash */
+    struct failure failures[FAILURES]; /* Indexed by hash. */
     struct map entries;
     struct list used;
     uint64_t key, stale_ms;
@@ -76,7 +74,7 @@ static void key_make(const struct forward_cache *c, const struct forward_query *
     memcpy(key->bytes, q->bytes + 2, 2);
     memcpy(key->bytes + 2, q->bytes + q->end - 4, 4);
     key->bytes[6] = has_opt;
-    key->bytes[7] = has_opt ? q->bytes[q->end + 7] : 0; /* DO */
+    key->bytes[7] = has_opt ? q->bytes[q->end + 7] : 0; /* The EDNS flags byte that contains the DO bit. */
     memcpy(key->bytes + KEY_FIXED, q->bytes + DNS_HEADER_LEN, name_len);
     key->len = (uint16_t)(KEY_FIXED + name_len);
     key->hash = hash_bytes(key->bytes, key->len, c->key);
@@ -120,18 +118,18 @@ static void make_room(struct forward_cache *c, size_t bytes)
         entry_drop(c, CONTAINER_OF(c->used.next, struct cache_entry, link));
 }
 
-/* ── reading an answer ── */
+/* ── storing a response ── */
 
 struct ttl_scan {
-    uint32_t ttl_s;      /* the shortest */
-    uint32_t soa_ttl_s;  /* of the SOA that denies something, RFC 2308 section 5 */
-    uint16_t soa_ttl_at; /* 0: there is none */
+    uint32_t ttl_s;      /* Lowest TTL of the records. */
+    uint32_t soa_ttl_s;  /* Negative caching TTL from the SOA (RFC 2308 section 5). */
+    uint16_t soa_ttl_at; /* Offset of the SOA's TTL field, or 0 if the authority section has no SOA. */
     uint16_t n_ttls, opt_at;
-    uint16_t type; /* of the record that was read last */
+    uint16_t type; /* Type of the record that was read last. */
     uint16_t ttls[RECORDS_MAX];
 };
 
-/* Minimum of an SOA's RDATA, which ends with it. */
+/* Returns the MINIMUM field, which ends the RDATA of an SOA, or 0 if the RDATA is too short. */
 static uint32_t soa_minimum(const uint8_t *rdata, uint16_t len)
 {
     return len >= 22 ? wire_get32(rdata + len - 4) : 0;
@@ -148,7 +146,7 @@ static bool read_record(struct ttl_scan *g, const uint8_t *packet, struct wire_r
     if (type == DNS_OPT)
         return true;
     uint32_t ttl_s = wire_get32(fixed + 4);
-    ttl_s = ttl_s <= INT32_MAX ? ttl_s : 0; /* RFC 2181 section 8 */
+    ttl_s = ttl_s <= INT32_MAX ? ttl_s : 0; /* A TTL with the top bit set counts as 0 (RFC 2181 section 8). */
     if (is_authority && type == DNS_SOA) {
         uint32_t minimum_s = soa_minimum(rdata, len);
         ttl_s = ttl_s < minimum_s ? ttl_s : minimum_s;
@@ -161,7 +159,7 @@ static bool read_record(struct ttl_scan *g, const uint8_t *packet, struct wire_r
     return true;
 }
 
-/* False: it is not to be kept. */
+/* Collects the TTLs of a response. Returns false if the response must not be cached. */
 static bool read_answer(struct ttl_scan *g, const struct forward_query *q, const uint8_t *packet, size_t len)
 {
     uint16_t flags = wire_get16(packet + 2), rcode = flags & DNS_RCODE_MASK;
@@ -215,7 +213,7 @@ void forward_cache_put(struct forward_cache *c, const struct forward_query *q, c
     map_insert(&c->entries, &e->node, key.hash);
 }
 
-/* ── answering ── */
+/* ── lookup ── */
 
 static size_t write_stale_ede(const struct cache_entry *e, uint8_t *out)
 {
@@ -235,7 +233,7 @@ static size_t write_answer(const struct cache_entry *e, uint64_t now_ms, uint8_t
     uint32_t age_s = (uint32_t)((now_ms - e->came_ms) / 1000);
     memcpy(out, packet, e->len);
     wire_put16(out, 0);
-    out[2] &= (uint8_t) ~(DNS_AA >> 8); /* whoever said so, it was a while ago */
+    out[2] &= (uint8_t) ~(DNS_AA >> 8); /* A cached response is not authoritative. */
     for (size_t i = 0; i < e->n_ttls; i++) {
         uint16_t at;
         memcpy(&at, ttls + i * 2, sizeof(at));
@@ -262,7 +260,7 @@ size_t forward_cache_get(struct forward_cache *c, const struct forward_query *q,
     list_push(&c->used, &e->link);
     e->hits++;
     how->is_ending = !how->is_stale && e->hits >= HOT_HITS && (e->end_ms - now_ms) * ENDING < e->end_ms - e->came_ms;
-    e->hits = how->is_ending ? 0 : e->hits; /* another try takes as many */
+    e->hits = how->is_ending ? 0 : e->hits; /* Another prefetch requires PREFETCH_HITS new hits. */
     return e->len <= cap ? write_answer(e, now_ms, out, cap) : e->len;
 }
 
@@ -283,7 +281,7 @@ void forward_cache_failed(struct forward_cache *c, const struct forward_query *q
     c->failures[hash % FAILURES] = (struct failure){.hash = hash, .end_ms = now_ms + FAILED_MS, .rcode = rcode};
 }
 
-/* ── life ── */
+/* ── lifecycle ── */
 
 struct forward_cache *forward_cache_new(uint64_t key)
 {

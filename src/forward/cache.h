@@ -1,10 +1,8 @@
-/* Answers of upstreams, kept for as long as they say: RFC 1035 section 7.4, RFC 2308 for names and records that do not
- * exist. One for each worker, so nothing is locked and nothing shared. Memory is bounded: what nobody has asked for
- * longest goes.
+/* Caches upstream responses for their TTL (RFC 1035 section 7.4; RFC 2308 for negative responses). Each worker has its
+ * own cache, so there are no locks. When the memory limit is reached, the least recently used entry is evicted.
  *
- * An entry belongs to a question with its flags and OPT: an answer with DNSSEC records is another one than without. The
- * case of its name does not count, and TTLs are counted down. Failures are kept for a moment, too, even where answers
- * are not. */
+ * The key is the case-insensitive question plus the query's flags and EDNS state, so responses with and without DNSSEC
+ * records are separate. TTLs count down. Failures are cached briefly, even if response caching is disabled. */
 #ifndef FORWARD_CACHE_H
 #define FORWARD_CACHE_H
 
@@ -13,29 +11,29 @@
 struct forward_cache;
 
 struct forward_cached {
-    bool is_stale;  /* its time is over; nothing better was to be had */
-    bool is_ending; /* it is asked for often, and its time is nearly over: get another one */
-    /* not 0: asking has failed a moment ago with this rcode, and is not to be tried again (RFC 9520) */
+    bool is_stale;  /* The response has expired and is served because the upstreams have failed. */
+    bool is_ending; /* The entry is popular and about to expire, so the caller should refresh it. */
+    /* RCODE of a recent failure, or 0. If set, the query must not be sent upstream again yet (RFC 9520). */
     uint16_t failed;
 };
 
-/* NULL: no memory. `key`: for hashing names. */
+/* Creates an empty cache with `key` as the hash seed. Returns NULL if out of memory. */
 struct forward_cache *forward_cache_new(uint64_t key);
-void forward_cache_free(struct forward_cache *c); /* NULL is allowed */
-/* Forgets everything; keeps at most `bytes` from now on, and answers for `stale_ms` after their time. */
+void forward_cache_free(struct forward_cache *c); /* Accepts NULL. */
+/* Empties the cache and sets its size limit and how long responses may be served after they expire. */
 void forward_cache_reset(struct forward_cache *c, size_t bytes, uint64_t stale_ms);
 
-/* Keeps the answer to the query if it may be kept. Whatever it is: it may be malformed. */
+/* Stores a copy of the response if it is cacheable. The records in `packet` may be malformed. */
 void forward_cache_put(struct forward_cache *c, const struct forward_query *q, const uint8_t *packet, size_t len,
                        uint64_t now_ms);
-/* Writes the answer, with the id 0 and any spelling of the name, to `out`, which has room for `cap` >= DNS_UDP_MIN
- * bytes. Returns its length: 0: there is none; more than cap: it does not fit, and nothing was written. Stale ones are
- * found only where asking for a fresh one has failed of late. */
+/* Copies the cached response to `out`, with ID 0 and the name in arbitrary case. `cap` must be at least DNS_UDP_MIN.
+ * Returns the length, or 0 on a miss; if the length exceeds `cap`, nothing was written. An expired response is returned
+ * only after a recent forward_cache_failed for the query. */
 size_t forward_cache_get(struct forward_cache *c, const struct forward_query *q, uint64_t now_ms, uint8_t *out,
                          size_t cap, struct forward_cached *how);
-/* Could there be a stale one? */
+/* Returns true if the cache has a response that could be served stale should the upstreams fail. */
 bool forward_cache_has_stale(const struct forward_cache *c, const struct forward_query *q, uint64_t now_ms);
-/* Asking has failed: for a while forward_cache_get gives the stale one, or says so. */
+/* Records an upstream failure. For a short time, forward_cache_get then returns the stale response or the RCODE. */
 void forward_cache_failed(struct forward_cache *c, const struct forward_query *q, uint16_t rcode, uint64_t now_ms);
 
 #endif

@@ -1,16 +1,15 @@
-/* Names of ours that nobody here can serve: the clusters that may have somebody are asked one after the other, for the
- * same name in the part of our domain that is theirs.
+/* Cross-cluster failover. When a local name has no instance to serve, the remote clusters are queried in order for the
+ * same name in their subdomain.
  *
- *     web.service.local ──► web.dc2.service.local ──► nobody ──► web.dc3.service.local ──► 10.3.0.1
- *          ▲                                                                                  │
- *          └──────────────── the owner is the name that was asked for ◄───────────────────────┘
+ *     web.service.local ──► web.dc2.service.local ──► no instance ──► web.dc3.service.local ──► 10.3.0.1
+ *          ▲                                                                                       │
+ *          └──────────────── the owner name is rewritten to the query name ◄───────────────────────┘
  *
- * Each of these is an ordinary question with its place in the cache, so that all who ask are one query. Names that
- * records lead to stay what they are: they are found by way of us, too.
+ * Each step is an ordinary forwarded query, so it is cached and coalesced. Target names in the records keep their
+ * subdomain, because this server resolves them too.
  *
- * What can go wrong: a cluster is silent. Who waits then waits for a second, once: after that it is passed over, and
- * only questions that nobody waits for find out that it is back. If none has anybody, the answer is our own, with a
- * word about who was asked. */
+ * An unresponsive cluster delays clients once, by one second. It is then skipped, and background queries detect its
+ * recovery. If no cluster has an instance, the client gets the local response with an EDE that lists the clusters. */
 #include "forward/private.h"
 
 #include <stdio.h>
@@ -19,10 +18,10 @@
 #include "dns/wire.h"
 #include "forward/rename.h"
 
-#define PROBE_MS     1000  /* a cluster that is silent is asked so often whether it is back */
-#define FORGIVEN_MS  30000 /* who has not been asked for so long may have been back for long */
-#define REASON_FIXED 6     /* code, length, info code */
-#define REASON_MAX   300   /* with the names of some clusters */
+#define PROBE_MS     1000  /* Minimum interval between background queries to an unresponsive cluster. */
+#define FORGIVEN_MS  30000 /* A cluster not queried for this long may have recovered and is no longer skipped. */
+#define REASON_FIXED 6     /* Bytes of an EDE option before its text: option code, length and info code. */
+#define REASON_MAX   300   /* Maximum size of the EDE option, enough for several cluster names. */
 
 static const struct forward_route *cluster(const struct forward *f, const struct forward_failover *o, size_t i)
 {
@@ -37,7 +36,7 @@ static bool has_next(const struct forward_failover *o)
     return o->n_asked < FAILOVER_MAX && o->where.clusters[o->n_asked] != 0;
 }
 
-/* "dc2.service.local", without the final dot. */
+/* Formats the route's domain without the final dot, such as "dc2.service.local". */
 static char *text_of(const struct forward_route *r, char out[DNS_NAME_TEXT_MAX])
 {
     dns_name_text(r->domain.wire, out);
@@ -45,7 +44,7 @@ static char *text_of(const struct forward_route *r, char out[DNS_NAME_TEXT_MAX])
     return out;
 }
 
-struct reason { /* an EDE */
+struct reason { /* An Extended DNS Error option in wire format. */
     size_t len;
     uint8_t bytes[REASON_MAX];
 };
@@ -55,7 +54,7 @@ static void reason_add(struct reason *r, const char *before, const char *text, c
     size_t room = sizeof(r->bytes) - r->len;
     int n = snprintf((char *)r->bytes + r->len, room, "%s%s%s", before, text, behind);
     if ((size_t)n >= room)
-        return; /* some names less */
+        return; /* Omit text that does not fit. */
     r->len += (size_t)n;
     wire_put16(r->bytes + 2, (uint16_t)(r->len - 4));
 }
@@ -68,7 +67,7 @@ static void reason_begin(struct reason *r, const char *text)
     reason_add(r, text, "", "");
 }
 
-/* For who comes at the wrong moment: a client that gets TC asks again at once. */
+/* Writes a response that makes the client retry after a transient condition: TC over UDP, or SERVFAIL over TCP. */
 static size_t answer_again(struct forward *f, const struct forward_failover *o)
 {
     struct forward_status status = {.flags = FORWARD_TRUNCATED, .ede = -1};
@@ -77,9 +76,9 @@ static size_t answer_again(struct forward *f, const struct forward_failover *o)
     return forward_write_status(&o->query, &status, f->copy);
 }
 
-/* What this server has itself, which is nobody, unless somebody came meanwhile: that answer may not be built yet. A
- * name that is known in another cluster is not denied: who hears that there is no such name does not ask for its other
- * types. */
+/* Responds from local data. The response is normally empty, but an instance may have registered meanwhile, and its
+ * template may not be built yet. NXDOMAIN becomes NOERROR if another cluster knows the name, because resolvers would
+ * apply NXDOMAIN to all record types. */
 static size_t answer_ourselves(struct forward *f, const struct forward_waiter *w, const struct reason *why)
 {
     const struct forward_failover *o = &f->failovers[w - f->waiters];
@@ -110,8 +109,8 @@ static size_t answer_nobody(struct forward *f, const struct forward_waiter *w)
     return answer_ourselves(f, w, &why);
 }
 
-/* Theirs, for the name that was asked for here; the reason has its place before addresses that the client can ask
- * for. */
+/* Rewrites a remote cluster's response for the original query name. If space is short, the EDE takes precedence over
+ * additional addresses, which the client can query separately. */
 static size_t answer_theirs(struct forward *f, const struct forward_waiter *w, const struct forward_route *r,
                             const struct reason *why, const uint8_t *packet, size_t len)
 {
@@ -136,7 +135,7 @@ static size_t answer_theirs(struct forward *f, const struct forward_waiter *w, c
         n = forward_rename(&renaming, packet, len, f->copy, w->limit);
     if (n == 0)
         return 0;
-    f->copy[2] |= DNS_AA >> 8; /* as all names of ours */
+    f->copy[2] |= DNS_AA >> 8; /* The name is in a local zone, so the response is authoritative. */
     forward_rename_turn(f->copy, n, f->hooks.draw(f->hooks.arg));
     return forward_add_option(f->copy, n, w->limit, why->bytes, why->len);
 }
@@ -159,9 +158,9 @@ size_t forward_failover_take(struct forward *f, const struct forward_waiter *w, 
     int ede = forward_ede(packet, len);
     bool has_records = wire_get16(packet + 6) > 0;
     if (!has_records && (packet[2] & DNS_TC >> 8) != 0)
-        return answer_again(f, o); /* it has more to say, or limits who asks */
+        return answer_again(f, o); /* The remote response was too large or rate limited. */
     if ((ede == EDE_OTHER || ede == EDE_NOT_READY) && !forward_has_records(packet, len))
-        return 0; /* it says that it serves nobody */
+        return 0; /* The EDE indicates that the cluster has no instance to serve. */
     size_t n = has_records ? answer_theirs(f, w, r, &why, packet, len) : answer_ourselves(f, w, &why);
     if (n > 0)
         counter_add(&f->counters.rescued, 1);
@@ -178,7 +177,7 @@ size_t forward_failover_next(struct forward *f, struct forward_waiter *w, uint64
         o->unheard |= (uint8_t)(1U << o->n_asked++);
         if (r == NULL || r->servers == 0 || !forward_query_move(&o->query, o->where.apex_len, &r->domain, &q))
             continue;
-        forward_query_extend(&q); /* its reason is needed */
+        forward_query_extend(&q); /* The cluster's EDE distinguishes "no instance" from "no record of this type". */
         size_t len = forward_cache_get(f->cache, &q, now_ms, f->scratch, sizeof(f->scratch), &how);
         size_t taken = len > 0 && !how.is_stale ? forward_failover_take(f, w, f->scratch, len) : 0;
         if (how.is_ending)

@@ -1,11 +1,9 @@
-/* Questions and who waits for them. Memory is taken at the start, for as many as may wait at a time; those of a burst
- * touch it first, and nothing is allocated for a question.
+/* Manages in-flight queries and the clients that wait for them. All slots are allocated at startup and first touched
+ * when a burst needs them, so a query allocates nothing. Identical queries are coalesced into one upstream query.
  *
- * Who asks for what is on its way already joins those who wait for it: a thousand clients with one question are one
- * query. A client may wait for as many questions as are still free: alone it gets half of all, and there is always room
- * for another one. What is too much is SERVFAIL at once, so that the client asks elsewhere. While more than half of all
- * places are taken nobody keeps one for long: many clients together cannot fill them with names that nobody answers
- * for. */
+ * A client may hold as many waiter slots as remain free, so one client gets at most half and leaves room for others.
+ * Excess queries receive SERVFAIL immediately, which makes the client try another server. While more than half of the
+ * slots are in use, the timeout is shortened, so that many clients cannot fill them with names that time out. */
 #include "forward/private.h"
 
 #include <stdlib.h>
@@ -16,12 +14,12 @@
 #include "dns/wire.h"
 #include "forward/rename.h"
 
-#define CLUSTER_MS    1000 /* another cluster has its answers at hand */
-#define CROWDED_MS    1000 /* for a question then: most answers come in time */
-#define STALE_WAIT_MS 1800 /* RFC 8767 section 5: for a better answer than the old one that there is */
-#define TURN          8    /* flights whose time has come, in one go: names of ours do not wait for more */
+#define CLUSTER_MS    1000 /* Timeout for a remote cluster, which responds from memory. */
+#define CROWDED_MS    1000 /* Timeout while over half of the waiter slots are in use; most responses are faster. */
+#define STALE_WAIT_MS 1800 /* Timeout if a stale response can be served instead (RFC 8767 section 5). */
+#define TURN          8    /* Maximum timers handled per tick, to avoid delaying queries for local names. */
 
-/* Questions fail within their time: timers are late by up to a tick. */
+/* Timers can fire up to one tick late, so deadlines are set this much early to stay within the timeout. */
 #define EARLY_MS (2 * WHEEL_TICK_MS)
 
 const struct forward_counters *forward_counters(const struct forward *f)
@@ -39,7 +37,7 @@ struct forward_health forward_health(const struct forward *f, size_t server)
                                    .is_loop = ((forward_loops(f) & ~forward_helpful(f)) >> server & 1) != 0};
 }
 
-/* ── who waits ── */
+/* ── waiters ── */
 
 static struct forward_waiter *waiter_new(struct forward *f, uint16_t share)
 {
@@ -65,12 +63,12 @@ static void waiter_free(struct forward *f, struct forward_waiter *w)
     list_remove(&w->link);
     f->shares[w->share]--;
     f->n_busy--;
-    w->link.next = f->free_waiters.next; /* first out, so that few are ever touched */
+    w->link.next = f->free_waiters.next; /* Reuse slots in LIFO order, to touch little memory. */
     w->link.prev = &f->free_waiters;
     w->link.next->prev = w->link.prev->next = &w->link;
 }
 
-/* ── flights ── */
+/* ── in-flight queries ── */
 
 static uint64_t flight_hash(const struct forward *f, const struct forward_query *q)
 {
@@ -87,7 +85,7 @@ static struct forward_flight *flight_find(const struct forward *f, const struct 
     return NULL;
 }
 
-/* There is one for everybody who waits. */
+/* Cannot fail, because the pool has an entry for every waiter and prefetch. */
 static struct forward_flight *flight_new(struct forward *f)
 {
     struct forward_flight *fl = f->free_flights;
@@ -113,7 +111,7 @@ static bool is_root(const struct forward_route *r)
     return r == NULL || r->domain.len == 1;
 }
 
-/* Takes it out of everything but the hands of those who wait. */
+/* Ends an in-flight query and returns it to the pool. Its list of waiters stays intact for the caller. */
 static void flight_end(struct forward *f, struct forward_flight *fl)
 {
     fl->is_over = true;
@@ -130,7 +128,7 @@ void forward_forget(struct forward *f, uint32_t waiter)
     struct forward_flight *fl = f->waiters[waiter].flight;
     waiter_free(f, &f->waiters[waiter]);
     if (fl != NULL && list_is_empty(&fl->waiters) && !fl->is_over && !fl->is_prefetch)
-        flight_end(f, fl); /* who asks and goes away leaves nothing behind */
+        flight_end(f, fl); /* No client needs the response any more. */
 }
 
 static void set_flags(uint8_t *packet, uint16_t flags)
@@ -138,7 +136,7 @@ static void set_flags(uint8_t *packet, uint16_t flags)
     wire_put16(packet + 2, (uint16_t)((wire_get16(packet + 2) & ~(DNS_RD | DNS_RA)) | flags));
 }
 
-/* What another cluster says of its part of our domain is as good as what we say, and its instances take turns. */
+/* Marks a remote cluster's response as authoritative, since the name is in a local domain, and rotates its records. */
 static void adopt(struct forward *f, const struct forward_route *r, uint8_t *packet, size_t len)
 {
     uint16_t rcode = packet[3] & DNS_RCODE_MASK;
@@ -149,7 +147,7 @@ static void adopt(struct forward *f, const struct forward_route *r, uint8_t *pac
         forward_rename_turn(packet, len, f->hooks.draw(f->hooks.arg));
 }
 
-/* Makes an answer that of one waiter: in its place, or in f->copy. */
+/* Adapts a response to one waiter: size limit, cookie, name case, flags and ID. Returns `packet` or f->copy. */
 static uint8_t *fit(struct forward *f, const struct forward_query *q, const struct forward_waiter *w, uint8_t *packet,
                     size_t *len)
 {
@@ -158,7 +156,7 @@ static uint8_t *fit(struct forward *f, const struct forward_query *q, const stru
         *len = forward_write_status(q, &status, f->copy);
         packet = f->copy;
     }
-    if (w->has_cookie) { /* which is not for the others */
+    if (w->has_cookie) { /* Add the cookie to a copy, because other waiters share the packet. */
         if (packet != f->copy)
             memcpy(f->copy, packet, *len);
         packet = f->copy;
@@ -182,7 +180,7 @@ static void reply(struct forward *f, struct forward_waiter *w, uint8_t *packet, 
     f->hooks.reply(f->hooks.arg, (uint32_t)(w - f->waiters), packet, len);
 }
 
-/* Those whose cluster has nobody ask the next one. */
+/* Moves each failover waiter on to its next cluster, after the previous one had no instance. */
 static void go_on(struct forward *f, struct list *waiters, uint64_t now_ms)
 {
     while (!list_is_empty(waiters)) {
@@ -193,7 +191,7 @@ static void go_on(struct forward *f, struct list *waiters, uint64_t now_ms)
     }
 }
 
-/* A flight that is free keeps its question and its waiters until the next one begins, which no hook can do. */
+/* `fl` stays readable after inflight_end until another query starts, and the callbacks cannot start one. */
 void forward_land(struct forward *f, struct forward_flight *fl, uint8_t *packet, size_t len, uint64_t now_ms)
 {
     struct list others;
@@ -240,14 +238,14 @@ void forward_fail(struct forward *f, struct forward_flight *fl, int ede, uint64_
     forward_land(f, fl, packet, forward_write_status(&fl->query, &status, packet), now_ms);
 }
 
-/* ── questions ── */
+/* ── client queries ── */
 
 static bool wants_cookie(const struct forward_question *ask, const struct question *q)
 {
     return (q->extras & QUESTION_COOKIE) != 0 && ask->address.cookies != NULL;
 }
 
-/* Bytes of an answer at most, without its cookie. */
+/* Returns the maximum response size in bytes, excluding the cookie option. */
 static size_t answer_limit(const struct forward_question *ask, const struct question *q)
 {
     if (ask->is_tcp)
@@ -291,7 +289,7 @@ struct forward_flight *forward_flight_get(struct forward *f, const struct forwar
     return fl;
 }
 
-/* NULL: too many wait, or this client does for too many. */
+/* Allocates a waiter for a client query. Returns NULL if no slot is free or the client has reached its quota. */
 static struct forward_waiter *wait_for(struct forward *f, const struct forward_question *ask, const struct question *q,
                                        const struct forward_query *query)
 {
@@ -334,7 +332,7 @@ void forward_prefetch(struct forward *f, const struct forward_query *query, cons
     f->n_prefetches++;
 }
 
-/* 0: the cache has nothing. */
+/* Responds from the cache. Returns the response length, or 0 on a cache miss. */
 static size_t answer_cached(struct forward *f, const struct forward_question *ask, const struct question *q,
                             const struct forward_query *query, uint64_t now_ms)
 {
@@ -350,7 +348,7 @@ static size_t answer_cached(struct forward *f, const struct forward_question *as
     if (len == 0)
         return 0;
     counter_add(how.is_stale ? &f->counters.stale : &f->counters.cached, 1);
-    if (how.is_ending) /* it will not be there for long */
+    if (how.is_ending)
         forward_prefetch(f, query, forward_route_find(&f->o.table, q->exact, q->name_len), now_ms);
     if (len > limit) {
         struct forward_status status = {.id = id, .flags = FORWARD_TRUNCATED, .ede = -1};
@@ -385,13 +383,13 @@ static size_t answer_or_join(struct forward *f, const struct forward_question *a
     return join(f, ask, q, query, route, now_ms, waiter);
 }
 
-/* The question goes to other clusters, under the names that our domain has there. */
+/* Starts a cross-cluster failover, which queries the name in the subdomain of each remote cluster. */
 static size_t ask_clusters(struct forward *f, const struct forward_question *ask, const struct question *q,
                            const struct forward_query *query, uint64_t now_ms, uint32_t *waiter)
 {
     struct forward_waiter *w = wait_for(f, ask, q, query);
     if (w == NULL)
-        return answer_now(ask, query, DNS_SERVFAIL, -1); /* of a burst; the client asks again */
+        return answer_now(ask, query, DNS_SERVFAIL, -1); /* Temporary overload; the client will retry. */
     struct forward_failover *o = &f->failovers[w - f->waiters];
     counter_add(&f->counters.failovers, 1);
     *o = (struct forward_failover){.query = *query};
@@ -409,7 +407,7 @@ static size_t ask_clusters(struct forward *f, const struct forward_question *ask
     return len;
 }
 
-/* A cluster is asked without RD, whatever the client says. NULL: the question is for none. */
+/* If the name belongs to a remote cluster, clears RD in `query` and returns the route. Otherwise returns NULL. */
 static const struct forward_route *find_cluster(const struct forward *f, const struct question *q,
                                                 struct forward_query *query)
 {
@@ -424,7 +422,7 @@ size_t forward_ask(struct forward *f, const struct forward_question *ask, uint64
 {
     struct question q;
     struct forward_query query;
-    uint8_t cookie[COOKIE_OPTION_LEN], name[DNS_NAME_MAX]; /* as it is spelled */
+    uint8_t cookie[COOKIE_OPTION_LEN], name[DNS_NAME_MAX]; /* `name` saves the client's letter case. */
     question_read(&q, ask->packet, ask->len, ask->cap);
     must(q.end != 0 && !q.is_malformed);
     counter_add(&f->counters.questions, 1);
@@ -447,7 +445,7 @@ size_t forward_ask(struct forward *f, const struct forward_question *ask, uint64
     return forward_add_option(ask->packet, len, ask->cap, cookie, sizeof(cookie));
 }
 
-/* ── time ── */
+/* ── timers ── */
 
 void forward_turn(struct forward *f, uint64_t now_ms)
 {
@@ -461,7 +459,7 @@ uint64_t forward_next_ms(const struct forward *f)
     return wheel_next_ms(&f->wheel);
 }
 
-/* ── life ── */
+/* ── lifecycle ── */
 
 static void peers_reset(struct forward *f)
 {
@@ -540,7 +538,7 @@ void forward_configure(struct forward *f, const struct forward_options *o, uint6
     f->has_clusters = false;
     for (size_t i = 0; i < o->table.n_routes; i++)
         f->has_clusters |= o->table.routes[i].is_cluster;
-    for (uint32_t i = 0; i < f->n_used; i++) /* their clusters have other numbers, perhaps */
+    for (uint32_t i = 0; i < f->n_used; i++) /* The route numbers of the clusters may have changed. */
         f->failovers[i].is_void = true;
     peers_reset(f);
     forward_cache_reset(f->cache, o->cache_bytes, o->stale_ms);

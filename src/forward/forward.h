@@ -1,13 +1,12 @@
-/* Questions outside our domains: to whom they go, when they are asked again, and whose answer is believed. One for each
- * worker; a pure step: time is an argument, and sockets are the driver's (forward/io/transport.h), which is told by
- * hooks what to do.
+/* Forwards out-of-zone queries: selects upstreams, retries, and validates responses. Each worker has its own instance.
+ * This code performs no I/O: the time is an argument, and forward/io/transport.h provides sockets through callbacks.
  *
- *     forward_ask ──► answered at once: what the cache has, and names that never leave this host
- *                 └─► a flight: one question on its way, and everybody who waits for the same one
- *                        └─► tries: an id of its own each, on a path to one server
+ *     forward_submit ──► immediate response: cache hits and locally served zones
+ *                    └─► in-flight query, shared by all waiters (client queries) with the same question
+ *                           └─► attempts, each with its own ID, on a socket to one upstream
  *
- * A path is a socket. Each server has several, with ports that nobody can guess; they are replaced after a while. An
- * answer counts if it comes on the path, with the id and the question of a try that is open. */
+ * Each upstream has several sockets with random source ports, which are replaced periodically. A response is accepted
+ * only if its socket, ID and question match an open attempt. */
 #ifndef FORWARD_FORWARD_H
 #define FORWARD_FORWARD_H
 
@@ -25,28 +24,28 @@
 
 struct forward_options {
     struct forward_table table;
-    uint32_t timeout_ms; /* of a question, however often it is asked */
-    uint32_t tries;      /* at most FORWARD_TRIES_MAX */
+    uint32_t timeout_ms; /* Total timeout of a query, including retries. */
+    uint32_t tries;      /* Attempts per query, at most FORWARD_TRIES_MAX. */
     bool has_random_case;
-    size_t cache_bytes; /* for answers that are kept; 0: none are */
-    uint64_t stale_ms;  /* how long after their time they are given if no upstream answers */
-    /* of this process, for all who see its questions; 0: it does not look for servers that ask it in turn */
+    size_t cache_bytes; /* Size of the response cache; 0 disables it. */
+    uint64_t stale_ms;  /* How long after expiry a cached response may be served if the upstreams fail. */
+    /* Identifies this process in forwarding loop probes, and is visible to upstreams. 0 disables loop detection. */
     uint64_t mark;
 };
 
 struct forward_hooks {
     void *arg;
-    /* A new socket that is connected to the server, from a port that nobody can guess. False: there is none. */
+    /* Opens socket number `sock`, connected to the upstream from a random port. Returns false on failure. */
     bool (*open)(void *arg, uint32_t path, const struct forward_server *to, bool is_tcp);
     void (*close)(void *arg, uint32_t path);
-    /* If the server cannot be reached, forward_lost says so later. */
+    /* Sends a query. The transport reports a failure later, by calling forward_socket_failed. */
     void (*send)(void *arg, uint32_t path, const uint8_t *query, size_t len);
-    /* The answer for somebody who waits; never called by forward_ask. The packet may be written to. */
+    /* Delivers the response for a waiter, and may modify `packet`. Never called from within forward_submit. */
     void (*reply)(void *arg, uint32_t waiter, uint8_t *packet, size_t len);
-    /* Answers a query without RD, of `len` bytes in room for `cap`, from what this server has itself. 0: it cannot.
-     * Used where forward_question.elsewhere is. */
+    /* Turns a query without RD into its response from local data, in place in a buffer of `cap` bytes. Returns the
+     * length, or 0 if no response is available. Used only for cross-cluster failover. */
     size_t (*answer)(void *arg, uint8_t *packet, size_t len, size_t cap, bool is_tcp);
-    /* Bits that nobody can guess: ids and choices of paths depend on them. */
+    /* Returns cryptographically secure random bits, for query IDs and socket selection. */
     uint64_t (*draw)(void *arg);
 };
 
@@ -56,60 +55,60 @@ struct forward_counters {
     _Atomic uint64_t sent, unanswered, unreachable, strays, suspected, failovers, rescued;
 };
 
-/* What is known of a server from the traffic with it. */
+/* Health of an upstream, as observed from forwarded queries. */
 struct forward_health {
-    uint32_t rtt_us; /* smoothed; 0: it has never answered */
-    uint32_t silent; /* queries without an answer since its last one */
-    uint32_t errors; /* answers in a row that were errors; `rcode`: the last one */
+    uint32_t rtt_us; /* Smoothed round-trip time, or 0 if the upstream has never responded. */
+    uint32_t silent; /* Consecutive timeouts since the last response. */
+    uint32_t errors; /* Consecutive error responses; `rcode` is that of the latest. */
     uint32_t rcode;
-    bool is_loop; /* it asks us for what we ask it, and is asked for nothing */
+    bool is_loop; /* The upstream forwards queries back to this server and is not used. */
 };
 
 struct forward;
 
-/* At most `outstanding` questions are on their way, and nobody has more of them than are free. The hooks are copied.
- * ERR_NOMEM. */
+/* Creates a forwarder for up to `outstanding` waiting queries. One client may hold only as many of these slots as
+ * remain free. Copies `callbacks`. Returns 0 or ERR_NOMEM. */
 int forward_new(const struct forward_hooks *hooks, uint32_t outstanding, uint64_t now_ms,
                 struct forward **out) MUST_CHECK;
-void forward_free(struct forward *f); /* NULL is allowed; no hook is called */
-/* Other options: what is on its way is asked anew, and the cache forgets, if anything changed. There are no routes
- * before the first call. */
+void forward_free(struct forward *f); /* Runs no callbacks. Accepts NULL. */
+/* Applies new options. If they differ, flushes the cache and restarts the in-flight queries. There are no routes before
+ * the first call. */
 void forward_configure(struct forward *f, const struct forward_options *o, uint64_t now_ms);
 
 struct forward_question {
-    uint8_t *packet; /* a sound query, as answer_batch gives it back; replaced by an answer that is there at once */
-    size_t len, cap; /* cap: at least DNS_UDP_MAX */
-    uint64_t client; /* a keyed hash of its address */
+    uint8_t *packet; /* A query that answer_batch has validated. An immediate response overwrites it. */
+    size_t len, cap; /* `cap` must be at least DNS_UDP_MAX. */
+    uint64_t client; /* Keyed hash of the client's address. */
     bool is_tcp;
-    struct cookie_client address; /* its cookie goes into the answer, if it sent one */
-    bool has_no_ra;               /* the answer is to say so: other questions of this client are not forwarded */
-    /* A struct elsewhere of any alignment: clusters to ask one after the other. If none has somebody, the answer is
-     * what this server has itself. NULL: the name is asked for as it is. */
+    struct cookie_client address; /* Used to compute the response cookie, if the query has a cookie. */
+    bool has_no_ra;               /* Clear RA, because this client's out-of-zone queries are not forwarded. */
+    /* The clusters to query in order (a struct elsewhere, possibly unaligned), or NULL for normal forwarding. If no
+     * cluster has an instance, the client receives the local response. */
     const void *elsewhere;
 };
 
-/* Returns the length of an answer that is there at once; 0: it will be given to `*waiter`, a number below
- * `outstanding`. */
+/* Handles a client query. Returns the length of an immediate response. Otherwise returns 0 and sets `*waiter` to the
+ * index, below `outstanding`, with which the `reply` callback will deliver the response. */
 size_t forward_ask(struct forward *f, const struct forward_question *ask, uint64_t now_ms, uint32_t *waiter);
-/* Nobody waits any more. */
+/* Cancels a waiter, which then receives no response. */
 void forward_forget(struct forward *f, uint32_t waiter);
-/* What came on a path; any bytes at all, in a buffer that may be written to. */
+/* Handles an untrusted packet received on an upstream socket. May modify `packet`. */
 void forward_receive(struct forward *f, uint32_t path, uint8_t *packet, size_t len, uint64_t now_ms);
-/* The path failed: its server cannot be reached, or has closed it. */
+/* Reports that the socket's upstream is unreachable or has closed the connection. */
 void forward_lost(struct forward *f, uint32_t path, uint64_t now_ms);
-/* Does what is due; and when that is the next time: UINT64_MAX: never. */
+/* forward_tick handles due retries and timeouts. forward_next_ms returns the next deadline, or UINT64_MAX if none. */
 void forward_turn(struct forward *f, uint64_t now_ms);
 uint64_t forward_next_ms(const struct forward *f);
-bool forward_is_idle(const struct forward *f); /* nobody waits */
+bool forward_is_idle(const struct forward *f); /* True if no client is waiting for a response. */
 
-/* Any thread. */
+/* Return the counters and the health of one upstream. Safe to call from any thread. */
 const struct forward_counters *forward_counters(const struct forward *f);
 struct forward_health forward_health(const struct forward *f, size_t server);
 
 /* The state of forwarding, combined over all workers. */
 struct forward_values {
     struct forward_counters sum;
-    const char *files; /* comma-separated */
+    const char *files; /* Comma-separated paths of the files from which upstreams are read. */
     struct upstream_values {
         const char *address, *state;
         struct forward_health health;
@@ -117,6 +116,6 @@ struct forward_values {
     size_t n_upstreams;
     bool is_failing;
 };
-extern const struct metric_table forward_metrics; /* describes a struct forward_values */
+extern const struct metric_table forward_metrics; /* Describes a struct forward_values. */
 
 #endif

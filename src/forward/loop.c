@@ -1,20 +1,20 @@
-/* Servers that ask each other in circles, as those of a cluster do whose hosts have all of them in resolv.conf. The
- * question comes back to who asked first, and joins its own flight: all wait for each other until their time is over.
+/* Detects forwarding loops, which occur for example when cluster hosts list all nodes in resolv.conf. A looping query
+ * returns to this server and is coalesced with itself, so the servers wait for each other until the timeout.
  *
- * So if a question fails that somebody joined, each server that could be asked gets one that only this process answers.
- * If that answer comes, the server has asked us, by way of others perhaps. It may ask others beside us; if it has never
- * been of help, it gets no more questions until it does not.
+ * When a coalesced query fails, each eligible upstream therefore receives a probe that only this process can answer. If
+ * that answer comes back, the upstream forwards to this server, perhaps indirectly. It may also use other servers, so
+ * it is excluded completely only if it has never returned a usable response, until a probe finds no loop.
  *
- * That is for all other names, the root's: who has a domain may well ask us for the rest. */
+ * Loop detection covers only the default route. A per-domain upstream may legitimately forward other names to us. */
 #include <string.h>
 
 #include "dns/wire.h"
 #include "forward/private.h"
 
-#define TEST_MS 30000 /* between two tests of a server */
+#define TEST_MS 30000 /* Minimum interval between loop probes to one upstream. */
 
-/* A top-level domain that nobody has. Resolvers answer those of RFC 6761 themselves. Nonce and mark are labels of 16
- * digits. */
+/* Probes query NONCE.TOKEN.rollcall-loop, with labels of 16 hex digits. The top-level domain is unassigned; one from
+ * RFC 6761 would not work, because resolvers answer those locally. */
 static const uint8_t suffix[] = "\15rollcall-loop";
 #define LABEL_LEN 17
 #define NAME_LEN  (2 * LABEL_LEN + sizeof(suffix))
@@ -43,7 +43,7 @@ bool forward_loop_is_test(const struct forward *f, const struct question *q)
     return memcmp(q->exact + LABEL_LEN, name + LABEL_LEN, NAME_LEN - LABEL_LEN) == 0;
 }
 
-/* An address that nobody gives for names that do not exist; the record ends the answer. */
+/* Writes the AAAA address that ends a probe response. No server that rewrites NXDOMAIN would return this address. */
 static void write_proof(const struct forward *f, struct wire_writer *w)
 {
     wire_write(w, "rollcall", 8);
@@ -107,9 +107,9 @@ void forward_loop_helped(struct forward *f, const struct forward_query *q, uint8
         atomic_store_explicit(&f->helpful, helpful | bit, memory_order_relaxed);
 }
 
-/* Tests, also those of others, go round as if nobody knew of any circle: else two that have found each other would ask
- * each other again. Who asks us may ask others, too: where nobody else is left, it is asked if it has ever been of
- * help. */
+/* Probes, including those of other servers, are forwarded even to looping upstreams. Otherwise two servers that have
+ * detected each other would see their probes fail and resume the loop. A looping upstream may also use other servers,
+ * so it serves as a last resort if it has ever returned a usable response. */
 uint32_t forward_servers_of(const struct forward *f, const struct forward_query *q, const struct forward_route *r)
 {
     if (r == NULL || r->domain.len > 1 || is_name_of_test(q))

@@ -17,7 +17,7 @@ static int file_parse(const char *text, struct config_upstream *out, struct err 
     return 0;
 }
 
-/* "dns.example.com", "dns.example.com:5353" */
+/* Parses "dns.example.com" or "dns.example.com:5353". Returns false if `text` is not a valid host name. */
 static bool is_host(const char *text, struct config_upstream *out)
 {
     size_t len = strcspn(text, ":");
@@ -28,12 +28,12 @@ static bool is_host(const char *text, struct config_upstream *out)
     return host_name_is_valid(out->host);
 }
 
-/* "192.0.2.53", "2001:db8::53", and both with a port, as in listen; or a host. */
+/* Parses an upstream: a file path, or an IP address or host name with an optional port. */
 static int upstream_parse(const char *text, struct config_upstream *out, struct err *e)
 {
     if (text[0] == '/')
         return file_parse(text, out, e);
-    if (strcmp(text, "none") == 0 || strcmp(text, "yes") == 0) /* which could be hosts */
+    if (strcmp(text, "none") == 0 || strcmp(text, "yes") == 0) /* These mistakes would otherwise parse as host names. */
         return err_set(e, ERR_BADARG, "invalid value \"%s\": expected upstream servers, or no to disable forwarding",
                        text);
     out->port = DNS_PORT;
@@ -125,7 +125,7 @@ static int init(const struct draft_section *s, struct config *c, struct err *e)
 {
     struct config_forward *f = s->values;
     if (s->name == NULL) {
-        f->domain.len = 1; /* the root */
+        f->domain.len = 1; /* The root domain. */
         f->domains = f + 1;
         return 0;
     }

@@ -1,13 +1,13 @@
-/* Shared by forward.c (questions and who waits for them), retry.c (asking, and whose answer it is),
- * upstream.c (which server, on which path), loop.c (servers that ask us in turn) and failover.c
- * (names of ours that others may have).
+/* Internals of the forwarder, shared by forward.c (in-flight queries and waiters), retry.c (attempts and response
+ * matching), upstream.c (upstream selection and sockets), loop.c (loop detection) and failover.c (remote clusters).
  *
  *     waiter ─┐
- *     waiter ─┴─► flight ──► try {id} ──► path ──► server
- *                       └──► try {id} ──► path ──► another server
+ *     waiter ─┴─► in-flight query ──► attempt {id} ──► socket ──► upstream
+ *                                └──► attempt {id} ──► socket ──► another upstream
  *
- * A flight ends with the first good answer, or with its time. Its tries are all open until then: a late answer
- * counts. */
+ * A waiter is a client query that awaits its response. An in-flight query ends with the first usable response or its
+ * timeout. All its attempts stay open until then, so a late response is still accepted. Sets of upstreams are bit masks
+ * over the route table's `servers`. */
 #ifndef FORWARD_PRIVATE_H
 #define FORWARD_PRIVATE_H
 
@@ -22,62 +22,62 @@
 #include "forward/forward.h"
 #include "forward/wire.h"
 
-#define FORWARD_PREFETCHES 64   /* flights for which nobody waits, at most */
-#define FORWARD_SHARES     4096 /* clients are counted by a hash of so many values; two that share one share a share */
-#define FORWARD_PATHS      8    /* current ones of a server */
+#define FORWARD_PREFETCHES 64   /* Maximum concurrent background queries, for which no client waits. */
+#define FORWARD_SHARES     4096 /* Hash buckets for per-client quotas. Colliding clients share a quota. */
+#define FORWARD_PATHS      8    /* Active UDP sockets per upstream. */
 #define FORWARD_ANSWERED   32
-#define FORWARD_OPEN       (FORWARD_TRIES_MAX + 2) /* tries of a flight that are open at a time */
+#define FORWARD_OPEN       (FORWARD_TRIES_MAX + 2) /* Maximum open attempts per in-flight query. */
 
 struct forward_waiter {
-    struct list link; /* in its flight; or free */
+    struct list link; /* In inflight->waiters or in the free list. */
     struct forward_flight *flight;
     uint16_t id, limit;
     uint16_t share;
     struct forward_spelling spelling;
     bool has_cookie;
-    bool is_failover; /* its failovers[] says what it asked for */
-    uint16_t flags;   /* RD as it sent it, and RA */
+    bool is_failover; /* Cross-cluster failover: the original query is in forward.failovers. */
+    uint16_t flags;   /* Response flags: the client's RD bit, and RA. */
     uint8_t cookie[COOKIE_OPTION_LEN];
 };
 
-/* Of a waiter: it goes from flight to flight, one for each cluster. */
+/* Failover state of a waiter, which joins one in-flight query for each cluster that it tries. */
 struct forward_failover {
     struct elsewhere where;
-    uint8_t n_asked;            /* of its clusters; the last one is at hand */
-    uint8_t unheard;            /* bit i: the cluster has not answered */
-    bool is_known;              /* one of them has the name, if not somebody to serve */
-    bool is_void;               /* the clusters are others now */
-    struct forward_query query; /* as it came */
+    uint8_t n_asked;            /* Number of clusters tried, including the current one. */
+    uint8_t unheard;            /* Bit i is set if cluster i has not responded. */
+    bool is_known;              /* The name exists in a remote cluster, possibly without an instance to serve. */
+    bool is_void;               /* A reload has invalidated the cluster list. */
+    struct forward_query query; /* The client's original query. */
 };
 
 struct forward_try {
-    struct map_node node; /* in f->tries, by path and id */
-    struct list link;     /* of its path */
+    struct map_node node; /* In forward.attempts, by socket and query ID. */
+    struct list link;     /* In the socket's list of attempts. */
     struct forward_flight *flight;
     uint64_t sent_ms;
     uint16_t path, id;
     uint8_t server;
-    bool is_open;   /* else it is in neither */
-    bool is_silent; /* its server has had its time */
+    bool is_open;   /* The attempt awaits a response, and `node` and `link` are in use. */
+    bool is_silent; /* The retransmission timeout has passed; a late response is still accepted. */
 };
 
 struct forward_flight {
-    struct map_node node; /* in f->flights, by question */
+    struct map_node node; /* In forward.inflight, by query. */
     struct forward_flight *next_free;
-    struct wheel_entry timer; /* to ask again, or to give up */
+    struct wheel_entry timer; /* Fires at the next retry or at the deadline. */
     struct list waiters;
     struct forward_query query;
-    uint64_t seed; /* of the cases of its letters; 0: all are lower */
+    uint64_t seed; /* Seed for randomising the letter case of the name, or 0 for lower case. */
     uint64_t end_ms;
-    const struct forward_route *route; /* NULL: there is none any more */
-    uint16_t share;                    /* of who asked first; FORWARD_SHARES: nobody */
-    uint32_t servers, untried;         /* who may be asked; and was not in this round */
+    const struct forward_route *route; /* NULL if a reload has removed the route. */
+    uint16_t share;                    /* Quota bucket of the first client, or FORWARD_BUCKETS for a prefetch. */
+    uint32_t servers, untried;         /* Bit masks of the eligible upstreams, and of those not tried in this round. */
     uint8_t n_tries, round;
-    bool is_over;     /* free, or about to be */
-    bool is_joined;   /* somebody has asked for the same while it was on its way */
-    bool is_prefetch; /* it goes on when nobody waits */
-    bool is_stale;    /* it ends with an old answer */
-    bool is_careful;  /* somebody forges answers: asked over TCP, whoever it is for */
+    bool is_over;     /* The query has ended, and this entry is free or about to be. */
+    bool is_joined;   /* An identical query arrived while this one was in flight. */
+    bool is_prefetch; /* A background query, which continues without waiters. */
+    bool is_stale;    /* The upstreams failed, and the result is an expired cache entry. */
+    bool is_careful;  /* Spoofing is suspected, so use TCP even for UDP clients. */
     struct forward_try tries[FORWARD_OPEN];
 };
 
@@ -85,30 +85,31 @@ struct forward_path {
     struct list tries;
     uint64_t opened_ms;
     uint32_t sent;
-    uint32_t owed;   /* answers that may still come, and that nobody waits for any more */
-    uint32_t strays; /* packets beyond them that answer nothing */
+    uint32_t owed;   /* Late responses that may still arrive for closed attempts. */
+    uint32_t strays; /* Unmatched packets beyond the expected late responses. */
     uint32_t n_answered;
-    uint16_t answered[FORWARD_ANSWERED]; /* the latest ids, for answers that come twice */
-    uint16_t share;                      /* of the flight, if it is TCP */
+    uint16_t answered[FORWARD_ANSWERED]; /* IDs of the latest responses, to recognise duplicates. */
+    uint16_t share;                      /* Quota bucket that a TCP socket is charged to. */
     uint8_t server;
     bool is_open, is_tcp;
-    bool is_current; /* may be used for more */
+    bool is_current; /* New queries may be sent on this socket. */
 };
 
-struct forward_peer { /* a server */
+struct forward_peer { /* Health and sockets of one upstream server. */
     _Atomic uint32_t rtt_us, silent;
-    _Atomic uint32_t errors, rcode; /* answers in a row that were no help, and what the last of them said */
+    _Atomic uint32_t errors, rcode; /* Consecutive error responses, and the RCODE of the latest. */
     uint32_t deviation_us;
-    uint32_t silent_tcp; /* as `silent`, over TCP, for questions that must go so: many firewalls let nobody use it */
-    uint64_t asked_ms, known_ms;   /* known_ms: when it was last found to answer, or not to */
-    uint64_t sent_ms;              /* the last query over UDP */
-    uint64_t lost_ms;              /* when it last could not be reached */
-    uint64_t tested_ms;            /* whether it asks us in turn */
-    uint16_t paths[FORWARD_PATHS]; /* FORWARD_NO_PATH: none yet */
+    uint32_t silent_tcp;           /* Consecutive TCP timeouts, counted separately because many firewalls block TCP. */
+    uint64_t asked_ms, known_ms;   /* When the upstream was last tried, and when it last responded or timed out. */
+    uint64_t sent_ms;              /* When the last UDP query was sent. */
+    uint64_t lost_ms;              /* When the upstream was last found unreachable. */
+    uint64_t tested_ms;            /* When the last forwarding loop probe was sent. */
+    uint16_t paths[FORWARD_PATHS]; /* Indexes of the active UDP sockets, or FORWARD_NO_SOCKET. */
 };
 
-#define FORWARD_NO_PATH  UINT16_MAX
-#define FORWARD_TCP_FROM (FORWARD_PATHS_MAX / 2) /* each question takes one: those below are left for UDP */
+#define FORWARD_NO_PATH UINT16_MAX
+/* TCP needs a socket per query, so the slots below this index are reserved for UDP. */
+#define FORWARD_TCP_FROM (FORWARD_PATHS_MAX / 2)
 
 struct forward {
     struct forward_hooks hooks;
@@ -117,78 +118,79 @@ struct forward {
     struct wheel wheel;
     struct map flights, tries;
     uint64_t key;
-    uint32_t n_waiters, n_busy, n_used; /* there are; those that wait; those that ever did */
+    uint32_t n_waiters, n_busy, n_used; /* Waiter slots: total, currently in use, and ever used. */
     struct list free_waiters;
-    bool has_clusters;               /* among the routes */
-    _Atomic uint32_t loops;          /* bit i: servers[i] asks us what we ask it */
-    _Atomic uint32_t helpful;        /* bit i: servers[i] has ever given an answer that is of help */
-    struct forward_route test_route; /* of questions that find that out */
+    bool has_clusters;               /* At least one route leads to a remote cluster. */
+    _Atomic uint32_t loops;          /* Bit i is set if upstream i forwards queries back to this server. */
+    _Atomic uint32_t helpful;        /* Bit i is set if upstream i has ever returned a usable response. */
+    struct forward_route test_route; /* The route used by forwarding loop probes. */
     struct forward_waiter *waiters;
-    struct forward_failover *failovers;  /* of each waiter */
-    struct forward_flight *all_flights;  /* as many as waiters, and FORWARD_PREFETCHES */
-    struct forward_flight *free_flights; /* by next_free */
+    struct forward_failover *failovers;  /* Parallel to `waiters`. */
+    struct forward_flight *all_flights;  /* Has n_waiters + FORWARD_PREFETCHES entries. */
+    struct forward_flight *free_flights; /* Free list, linked by next_free. */
     uint32_t n_used_flights, n_prefetches;
     struct forward_cache *cache;
-    uint8_t scratch[DNS_TCP_MAX]; /* the answer at hand, if it comes from the cache or from a server with other names */
-    uint8_t copy[DNS_TCP_MAX];    /* of an answer, for one of them */
+    uint8_t scratch[DNS_TCP_MAX]; /* The current response, if it comes from the cache or was rewritten. */
+    uint8_t copy[DNS_TCP_MAX];    /* The current response, adapted to one waiter. */
     uint16_t shares[FORWARD_SHARES];
-    uint16_t tcp_shares[FORWARD_SHARES + 1]; /* paths over TCP that they have */
+    uint16_t tcp_shares[FORWARD_SHARES + 1]; /* Open TCP sockets per client quota bucket. */
     struct forward_peer peers[FORWARD_SERVERS_MAX];
     struct forward_path paths[FORWARD_PATHS_MAX];
 };
 
 /* ── upstream.c ── */
 
-/* Of `servers`, which is not 0, the one that will probably answer first. */
+/* Returns the upstream that is expected to respond fastest. The bit mask `servers` must not be 0. */
 uint8_t forward_server_best(const struct forward *f, uint32_t servers, bool is_tcp);
-/* One that nobody has asked for a while: it gets a question beside the best one, so that it is known how it does; -1:
- * none. */
+/* Returns an idle upstream that should receive a duplicate of the query to update its health, or -1 if none is due. */
 int forward_server_due(const struct forward *f, uint32_t servers, uint64_t now_ms);
-/* How long to wait for it before somebody else is asked. */
+/* Returns the retransmission timeout: how long to wait for this upstream before trying the next. */
 uint32_t forward_server_patience_ms(const struct forward *f, uint8_t server);
-/* False: it could not be reached a moment ago, again and again. */
+/* Returns false if the upstream should be skipped briefly, because it has been unreachable several times in a row. */
 bool forward_server_is_there(const struct forward *f, uint8_t server, uint64_t now_ms);
-/* None of them says anything: nobody should wait for them. */
+/* Returns true if all of `servers` are timing out, so that clients should not wait for them. */
 bool forward_servers_are_silent(const struct forward *f, uint32_t servers, bool is_tcp);
-/* For how long none of them has been asked. */
+/* Returns the time since any of `servers` was last queried. */
 uint64_t forward_servers_rest_ms(const struct forward *f, uint32_t servers, uint64_t now_ms);
-/* `error`: 0: the answer was of help. */
+/* Records a response in the upstream's health. `error` is the error RCODE, or 0 for a usable response. */
 void forward_server_answered(struct forward *f, const struct forward_try *t, uint16_t error, uint64_t now_ms);
-/* A query of `sent_ms` is not answered. It counts if the server has said nothing at all since then: else it is the name
- * that nobody answers for. */
+/* Records the timeout of a query sent at `sent_ms`. It is ignored if the upstream has responded to anything since,
+ * because the fault then lies with the queried name. */
 void forward_server_silent(struct forward *f, uint8_t server, uint64_t sent_ms, uint64_t now_ms);
-/* It is asked now: if it has said nothing since the last time, though others were faster and nobody waited, it was
- * silent. */
+/* Records that the upstream is being queried. Counts a timeout if its previous query is still unanswered, which goes
+ * unnoticed when a faster upstream completes that query. */
 void forward_server_asked(struct forward *f, uint8_t server, uint64_t now_ms);
-/* An answer that nobody waits for any more. */
+/* Records a late response to a closed attempt, which shows that the upstream is alive. */
 void forward_server_heard(struct forward *f, uint8_t server, uint64_t now_ms);
-/* Another one was faster. */
+/* Records that another attempt received its response before attempt `t`. */
 void forward_server_beaten(struct forward *f, const struct forward_try *t, uint64_t now_ms);
-/* A path to it, FORWARD_NO_PATH: there is none. */
+/* Returns a socket to the upstream, opening one if necessary, or FORWARD_NO_SOCKET on failure. */
 uint16_t forward_path_take(struct forward *f, uint8_t server, bool is_tcp, uint64_t now_ms);
-/* Nothing more is sent on it. */
+/* Stops using the socket for new queries. */
 void forward_path_leave(struct forward *f, uint32_t path);
-/* The same, and it closes, at once or when nobody waits for it any more. */
+/* Deactivates the socket and closes it as soon as it has no open attempts. */
 void forward_path_retire(struct forward *f, uint32_t path);
 
 /* ── retry.c ── */
 
-/* Asks the next server, and sets the time of what comes then. */
+/* Sends the query to the next upstream, and arms the timer for the next retry or the deadline. */
 void forward_try_next(struct forward *f, struct forward_flight *fl, uint64_t now_ms);
+/* Closes all open attempts of the query, so that their responses no longer match. */
 void forward_try_close_all(struct forward *f, struct forward_flight *fl);
-/* The time of a flight has come: others are asked, or it fails. */
+/* Handles the timer of an in-flight query: retries the query or fails it. */
 void forward_try_due(struct forward *f, struct forward_flight *fl, uint64_t now_ms);
 
 /* ── forward.c ── */
 
-/* Everybody who waits gets the packet, or asks the next cluster; the flight is over. */
+/* Ends an in-flight query and sends the response to its waiters. Failover waiters may try their next cluster
+ * instead. */
 void forward_land(struct forward *f, struct forward_flight *fl, uint8_t *packet, size_t len, uint64_t now_ms);
-/* Everybody who waits gets what is left from before, or else SERVFAIL. */
+/* Ends a failed query with a stale cached response, or else with SERVFAIL and the EDE code `ede` (-1 for none). */
 void forward_fail(struct forward *f, struct forward_flight *fl, int ede, uint64_t now_ms);
-/* The one that is on its way, or a new one. */
+/* Returns the identical in-flight query if there is one, and otherwise starts a new one. */
 struct forward_flight *forward_flight_get(struct forward *f, const struct forward_query *query,
                                           const struct forward_route *route, uint16_t share, uint64_t now_ms);
-/* One that nobody waits for, unless there is one, or too many are. */
+/* Starts a background query, unless an identical one is in flight or FORWARD_PREFETCHES is reached. */
 void forward_prefetch(struct forward *f, const struct forward_query *query, const struct forward_route *route,
                       uint64_t now_ms);
 
@@ -202,25 +204,25 @@ static inline uint32_t forward_helpful(const struct forward *f)
 {
     return atomic_load_explicit(&f->helpful, memory_order_relaxed);
 }
-/* Whom to ask on a route, which may be NULL: those that do not ask us in turn. */
+/* Returns the bit mask of eligible upstreams on route `r`, which may be NULL. Avoids upstreams in a forwarding loop. */
 uint32_t forward_servers_of(const struct forward *f, const struct forward_query *q, const struct forward_route *r);
-/* A good answer came from there. */
+/* Records that the upstream has returned a usable response. */
 void forward_loop_helped(struct forward *f, const struct forward_query *q, uint8_t server);
-/* Finds out whether these ask us in turn; each of them now and then only. */
+/* Sends a forwarding loop probe to each of `servers` that has not been probed recently. */
 void forward_loop_look(struct forward *f, uint32_t servers, uint64_t now_ms);
-/* What came of it: the answer of that one server, or SERVFAIL. */
+/* Handles a loop probe's response, or the SERVFAIL after its timeout. `server` is the probed upstream's bit mask. */
 void forward_loop_take(struct forward *f, uint32_t server, const uint8_t *packet, size_t len);
-/* Is it such a question of this process? Then this is the answer; returns its length. */
+/* Recognise a loop probe that this process has sent, and write its response to `out`, returning the length. */
 bool forward_loop_is_test(const struct forward *f, const struct question *q);
 size_t forward_loop_answer(const struct forward *f, const struct forward_query *query, uint16_t id, uint8_t *out);
 
 /* ── failover.c ── */
 
-/* Asks the next cluster that may have somebody. 0: the waiter is in a flight; else there is its answer, of this length,
- * in f->copy. */
+/* Tries the waiter's next cluster. Returns 0 if the waiter has joined an in-flight query, and otherwise the length of
+ * its final response in f->copy. */
 size_t forward_failover_next(struct forward *f, struct forward_waiter *w, uint64_t now_ms);
-/* The answer of the cluster that was asked last, as one to the question that came; into f->copy. 0: it has nobody.
- * Somebody without an address of the type that is asked for is somebody: the same cluster answers for all types. */
+/* Converts the current cluster's response into the client's response in f->copy. Returns its length, or 0 if the
+ * cluster has no instance. An instance without the queried record type counts, so that one cluster serves all types. */
 size_t forward_failover_take(struct forward *f, const struct forward_waiter *w, const uint8_t *packet, size_t len);
 
 #endif

@@ -1,28 +1,28 @@
-/* Every name is read to its end, renamed, and written: an owner with a pointer into the question where they end alike,
- * names in records without, because some clients take no pointers there (RFC 2782, RFC 3597 section 4). So an answer
- * grows, and what filled a packet may not fit into one any more. */
+/* Each name is decompressed, renamed and written again. Owner names are compressed against the question. Names in RDATA
+ * are not compressed, because some clients reject pointers there (RFC 2782, RFC 3597 section 4). The response can
+ * therefore grow beyond the size limit. */
 #include "forward/rename.h"
 
 #include "base/rng.h"
 #include "dns/wire.h"
 
-#define COPIED       UINT8_MAX /* the record has no names, or none that lead on */
-#define OPT_ROOM     64        /* kept free by others for an OPT that comes last, with its options */
-#define POINTERS_MAX 128       /* of a name: one for each label that it can have */
+#define COPIED       UINT8_MAX /* Result of names_at for types whose RDATA is copied unchanged. */
+#define OPT_ROOM     64        /* Bytes reserved for a trailing OPT record and its options. */
+#define POINTERS_MAX 128       /* Compression pointers allowed per name: one for each possible label. */
 
 struct rename_context {
     const struct forward_renaming *r;
     const uint8_t *packet;
-    size_t len, at;         /* read up to here */
-    bool is_bad;            /* it cannot be read */
-    struct wire_writer out; /* failed: the record at hand has no room */
+    size_t len, at; /* Length of `packet`, and the read offset. */
+    bool is_bad;
+    struct wire_writer out; /* out.failed means that the current record does not fit. */
     size_t opt_room;
-    const uint8_t *question; /* its name, as written */
+    const uint8_t *question; /* The question name in the output. */
     size_t question_len;
 };
 
-/* RFC 1035 section 4.1.4. Each pointer leads before the place of the one before it, so there is an end; and there are
- * few, or every record could cost a walk through the whole packet. */
+/* Decompresses a name (RFC 1035 section 4.1.4). Each pointer must lead to a lower offset than the previous one, which
+ * prevents loops. Their number is limited, or every record could cost a walk through the whole packet. */
 static void read_name(struct rename_context *j, struct dns_name *name)
 {
     size_t at = j->at, bound = at, len = 0, behind = 0;
@@ -56,7 +56,7 @@ static void rename_one(struct rename_context *j, struct dns_name *name)
         return;
     size_t kept = (size_t)name->len - from->len;
     if (kept + to->len > DNS_NAME_MAX) {
-        j->out.failed = true; /* nobody could ask for it */
+        j->out.failed = true; /* The renamed name is too long for DNS, so the record is dropped. */
         return;
     }
     memcpy(name->wire + kept, to->wire, to->len);
@@ -89,7 +89,7 @@ static void put_owner(struct rename_context *j, const struct dns_name *name)
         wire_write_u8(&j->out, 0);
 }
 
-/* Bytes before the names in a record of the type, and how many there are. */
+/* Returns the offset of the first name in the RDATA of `type`, or NO_NAMES. Sets `*n` to the number of names. */
 static uint8_t names_at(uint16_t type, int *n)
 {
     *n = type == DNS_SOA ? 2 : 1;
@@ -127,7 +127,7 @@ static void take_rdata(struct rename_context *j, uint16_t type, size_t end)
         wire_write(&j->out, j->packet + j->at, end - j->at);
 }
 
-/* From owner to data. */
+/* Writes a record's owner name, fixed fields and RDATA. */
 static void take_fields(struct rename_context *j, const struct dns_name *owner, uint16_t type, size_t end)
 {
     uint8_t fixed[DNS_RR_FIXED];
@@ -143,7 +143,7 @@ static void take_fields(struct rename_context *j, const struct dns_name *owner, 
         wire_put16(data - 2, (uint16_t)(j->out.at - data));
 }
 
-/* False: it is left out. */
+/* Rewrites the next record. Returns false if it is omitted from the output. */
 static bool take_record(struct rename_context *j)
 {
     const struct wire_writer before = j->out;
@@ -200,9 +200,10 @@ size_t forward_rename(const struct forward_renaming *r, const uint8_t *packet, s
     return j.is_bad ? 0 : (size_t)(j.out.at - out);
 }
 
-/* ── turns ── */
+/* ── rotation ── */
 
-/* How often the record at hand is to be the first; 0: it stays where it is. `*priority`: of the first SRV record. */
+/* Reads the next record and returns its weight for being placed first, or 0 if it is not rotated. `*priority` tracks
+ * the priority field of the first SRV record. */
 static uint32_t take_weight(struct wire_reader *r, uint16_t type, const uint8_t **priority)
 {
     const uint8_t *data, *fixed = wire_take_record(r, &data);

@@ -1,6 +1,6 @@
-/* Gives the names in an answer other names: what one cluster calls service.local is dc2.service.local for another one.
+/* Rewrites the names in a response, for example from a remote cluster's service.local to dc2.service.local.
  *
- * The packet is foreign. It is written anew: names that began as pointers may not be where they were. */
+ * The input is untrusted. The packet is rebuilt, because renaming moves the targets of compression pointers. */
 #ifndef FORWARD_RENAME_H
 #define FORWARD_RENAME_H
 
@@ -11,19 +11,19 @@
 #include "dns/name.h"
 
 struct forward_renaming {
-    const struct dns_name *from, *to; /* `from`: folded exact */
-    bool is_whole;                    /* only `from` itself, not what is below it */
-    uint32_t ttl_max_s;               /* longer ones are shortened */
-    bool is_tcp;                      /* there is no other way to get more */
-    bool has_no_opt;                  /* an OPT is left out */
+    const struct dns_name *from, *to; /* `from` must be in lower case (dns_name_fold_exact). */
+    bool is_whole;                    /* Rename only `from` itself, not the names below it. */
+    uint32_t ttl_max_s;               /* Higher TTLs are reduced to this value. */
+    bool is_tcp;                      /* Never set TC, because the response already uses TCP. */
+    bool has_no_opt;                  /* Omit the OPT record. */
 };
 
-/* Returns the length; 0: the packet cannot be read. Names are changed where they stand in the question, as owners, and
- * in records that lead to others. Records that have no room in `cap` bytes are left out; an answer that lacks some gets
- * TC unless it goes over TCP. */
+/* Writes the response to `out`, renaming the question, the owner names and the target names in RDATA. Records that do
+ * not fit in `cap` bytes are omitted; over UDP, an incomplete answer section sets TC. Returns the length, or 0 if the
+ * packet is malformed. */
 size_t forward_rename(const struct forward_renaming *r, const uint8_t *packet, size_t len, uint8_t *out, size_t cap);
-/* Lets another record be the first of an answer that forward_rename wrote: many clients take that one, and get the same
- * packet. SRV records are chosen by weight, among those of the first priority. */
+/* Rotates the answer section of a forward_rename result to a random first record, because many clients share the cached
+ * packet and use only that record. SRV records are chosen by weight within the first priority. */
 void forward_rename_turn(uint8_t *packet, size_t len, uint64_t seed);
 
 #endif

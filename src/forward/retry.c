@@ -1,14 +1,12 @@
-/* Asking, and whose answer it is.
+/* Sends and retries upstream queries, and matches their responses.
  *
- * A question goes to the best server; when that is silent for longer than it usually is, to the next one, and so on in
- * rounds, each more patient than the one before, up to `tries` times or until its time is over. An answer that is no
- * help (SERVFAIL, REFUSED, FORMERR) sends it to the next server at once, if there is one; what the last one says is
- * passed on.
+ * A query goes to the best upstream, and after that upstream's retransmission timeout to the next. Each round over the
+ * upstreams doubles the timeout, until `tries` attempts are used or the deadline passes. SERVFAIL, REFUSED, FORMERR and
+ * NOTIMP cause an immediate retry on the next upstream, if any; the last response is relayed.
  *
- * Whoever forges answers must guess the id and the port. Ids are random, ports too (upstream.c), and a path on
- * which more packets answer nothing than can be late ones or doubles is given up: its questions go on over TCP, where
- * there is nothing to guess, or on another port if TCP is refused. So a flood of forged answers has some STRAYS_MAX
- * shots and not 65536. */
+ * To spoof a response, an attacker must guess the random ID and source port (upstream.c). A socket is closed when it
+ * receives too many unmatched packets that are neither late responses nor duplicates. Its queries are retried over TCP,
+ * or on another port if TCP is refused. A flood thus gets about UNMATCHED_MAX guesses instead of 65536. */
 #include "forward/private.h"
 
 #include "base/hash.h"
@@ -16,8 +14,8 @@
 #include "forward/rename.h"
 
 #define STRAYS_MAX 16
-#define BUSY_MS    50 /* until a question over TCP looks again for a free path */
-#define ID_DRAWS   16 /* until one is free: of 65536 there are thousands in use at most */
+#define BUSY_MS    50 /* Retry delay while no TCP socket is free. */
+#define ID_DRAWS   16 /* Attempts to pick an unused query ID. At most a few thousand of 65536 are in use. */
 
 static uint64_t try_hash(const struct forward *f, uint32_t path, uint16_t id)
 {
@@ -59,7 +57,7 @@ void forward_try_close_all(struct forward *f, struct forward_flight *fl)
             try_close(f, &fl->tries[i], false);
 }
 
-/* ── asking ── */
+/* ── sending ── */
 
 static struct forward_try *try_free(struct forward_flight *fl)
 {
@@ -69,7 +67,7 @@ static struct forward_try *try_free(struct forward_flight *fl)
     return NULL;
 }
 
-/* Its question in the words of those who are asked. */
+/* Returns the query as sent upstream. If the route has a remote_domain, the renamed query is built in `scratch`. */
 static const struct forward_query *query_sent(const struct forward_flight *fl, struct forward_query *room)
 {
     const struct forward_route *r = fl->route;
@@ -82,8 +80,8 @@ static bool is_over_tcp(const struct forward_flight *fl)
     return fl->query.is_tcp || fl->is_careful;
 }
 
-/* Is there a path over TCP? Servers that are silent hold theirs for as long as somebody waits. So when all are taken,
- * the client who has most gives his oldest to one who has less. */
+/* Returns true if a TCP socket slot is available. Unresponsive upstreams tie up sockets until the timeout, so if all
+ * slots are in use, the client with the most sockets loses its oldest to a client with fewer. */
 static bool has_tcp_path(struct forward *f, const struct forward_flight *fl)
 {
     const struct forward_path *most = NULL;
@@ -101,7 +99,7 @@ static bool has_tcp_path(struct forward *f, const struct forward_flight *fl)
     return true;
 }
 
-/* False: there is no way to the server. */
+/* Sends one attempt. Returns false if the upstream is unreachable or no socket is available. */
 static bool ask(struct forward *f, struct forward_flight *fl, uint8_t server, uint64_t now_ms)
 {
     uint8_t bytes[FORWARD_QUERY_MAX];
@@ -196,9 +194,9 @@ void forward_try_due(struct forward *f, struct forward_flight *fl, uint64_t now_
         forward_try_next(f, fl, now_ms);
 }
 
-/* ── answers ── */
+/* ── responses ── */
 
-/* The path's questions go on over TCP. */
+/* Closes a socket on which spoofing is suspected and resends its queries over TCP. */
 static void suspect(struct forward *f, uint32_t path, uint64_t now_ms)
 {
     struct forward_path *p = &f->paths[path];
@@ -219,7 +217,8 @@ static void suspect(struct forward *f, uint32_t path, uint64_t now_ms)
     forward_path_retire(f, path);
 }
 
-/* Some networks double packets. Who forges one with the id of an answer that was there has wasted it. */
+/* Some networks duplicate packets. Ignoring a recently answered ID is safe, because it is a wasted guess for a
+ * spoofer. */
 static bool is_double(const struct forward_path *p, const uint8_t *packet, size_t len)
 {
     for (size_t i = 0; len >= DNS_HEADER_LEN && i < FORWARD_ANSWERED; i++)
@@ -242,7 +241,7 @@ static void take_stray(struct forward *f, uint32_t path, const uint8_t *packet, 
     }
 }
 
-/* An answer with the names that it has here; what cannot be read is a failure. */
+/* Rewrites names from the route's remote_domain to the local domain. A malformed response becomes SERVFAIL. */
 static uint8_t *take_names(struct forward *f, const struct forward_flight *fl, uint8_t *packet, size_t *len)
 {
     const struct forward_status status = {.rcode = DNS_SERVFAIL, .ede = -1};
@@ -253,14 +252,15 @@ static uint8_t *take_names(struct forward *f, const struct forward_flight *fl, u
                                        .to = &fl->route->domain,
                                        .ttl_max_s = UINT32_MAX,
                                        .is_tcp = q->is_tcp || fl->is_careful};
-    size_t cap = r.is_tcp ? DNS_TCP_MAX : q->len > q->end ? DNS_UDP_MAX : DNS_UDP_MIN; /* as it was for the server */
+    /* Apply the same size limit as the upstream did. */
+    size_t cap = r.is_tcp ? DNS_TCP_MAX : q->len > q->end ? DNS_UDP_MAX : DNS_UDP_MIN;
     *len = forward_rename(&r, packet, *len, f->scratch, cap);
     if (*len == 0)
         *len = forward_write_status(&fl->query, &status, f->scratch);
     return f->scratch;
 }
 
-/* The question is put back. */
+/* Rebuilds an error response that arrived without a question section. */
 static uint8_t *take_bare_error(struct forward *f, const struct forward_flight *fl, const uint8_t *packet, size_t *len)
 {
     const struct forward_status status = {.rcode = packet[3] & DNS_RCODE_MASK, .ede = -1};
@@ -312,7 +312,7 @@ void forward_lost(struct forward *f, uint32_t path, uint64_t now_ms)
     forward_path_leave(f, path);
     list_init(&tries);
     list_splice(&tries, &p->tries);
-    if (!p->is_tcp) { /* which many firewalls let nobody use: it says nothing of the server */
+    if (!p->is_tcp) { /* Many firewalls block TCP, so only UDP failures affect the upstream's health. */
         f->peers[p->server].lost_ms = now_ms;
         if (!list_is_empty(&tries))
             forward_server_silent(f, p->server, now_ms, now_ms);
@@ -321,7 +321,8 @@ void forward_lost(struct forward *f, uint32_t path, uint64_t now_ms)
         struct forward_try *t = CONTAINER_OF(tries.next, struct forward_try, link);
         counter_add(&f->counters.unreachable, 1);
         try_remove(f, t);
-        t->flight->is_careful &= !p->is_tcp; /* on another port nobody has guessed anything yet */
+        /* If TCP failed, use another UDP port, which the attacker has not found. */
+        t->flight->is_careful &= !p->is_tcp;
         if (!is_waited_for(t->flight))
             forward_try_next(f, t->flight, now_ms);
     }

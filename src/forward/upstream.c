@@ -1,25 +1,24 @@
-/* Which upstream is asked, and on which socket. What is known of a server comes from the questions that it got: how
- * long its answers take, and how many in a row it did not give. The best one is asked; each of the others gets a
- * question now and then beside the best one, so nobody waits for a server that is only tried, and one that recovers is
- * found again.
+/* Selects upstreams and their sockets. An upstream's health, its round-trip time and consecutive timeouts, is measured
+ * on real queries. Queries go to the best upstream. The others occasionally receive a duplicate, which detects their
+ * recovery without making a client wait.
  *
- * A server that is silent is never given up: silence may be the fault of the names that were asked. It comes last. One
- * that cannot be reached is left alone for a moment, so that a flood of questions costs no sockets. */
+ * Timeouts rank an upstream last but never disable it, because the queried names may be at fault. An unreachable
+ * upstream is skipped briefly, so that a flood of queries does not keep replacing sockets. */
 #include "forward/private.h"
 
-#define REST_MS         10000 /* a server that does well is asked after so long without a question */
-#define SILENT_REST_MS  1000  /* one that is silent: doubled by each silence, up to REST_MAX_MS */
+#define REST_MS         10000 /* A healthy upstream receives a duplicate query after being idle this long. */
+#define SILENT_REST_MS  1000  /* Recheck interval after a timeout. Doubles per timeout, up to BACKOFF_MAX_MS. */
 #define REST_MAX_MS     30000
-#define SILENT_COST_US  10000000 /* of each query in a row that was not answered: others first */
+#define SILENT_COST_US  10000000 /* Ranking penalty for each consecutive timeout. */
 #define ERROR_COST_US   50000
 #define ERRORS_MAX      20
-#define LOST_MS         100 /* after so many failures in a row one that cannot be reached is left alone for so long */
+#define LOST_MS         100 /* An unreachable upstream is skipped this long after SKIP_AFTER consecutive failures. */
 #define LOST_MIN        4
-#define PATIENCE_MS     400 /* with a server that was never heard */
-#define PATIENCE_MIN_MS 200 /* it may have to ask others */
+#define PATIENCE_MS     400 /* Retransmission timeout for an upstream that has never responded. */
+#define PATIENCE_MIN_MS 200 /* Allows time for the upstream to recurse. */
 #define PATIENCE_MAX_MS 1000
 
-/* RFC 5452 section 4.5: what must be guessed is id and port, for as long as the port is used. */
+/* Limits on the queries and lifetime of a UDP socket, so that a guessed port is soon useless (RFC 5452 section 4.5). */
 #define PATH_SENDS 500
 #define PATH_MS    10000
 
@@ -48,7 +47,8 @@ static uint32_t silent_over(const struct forward_peer *p, bool is_tcp)
 static uint64_t cost_of(const struct forward_peer *p, bool is_tcp)
 {
     uint64_t rtt_us = peer_rtt(p);
-    rtt_us = rtt_us != 0 ? rtt_us : PATIENCE_MS * 1000; /* it is tried beside those that are known to be faster */
+    /* An unmeasured upstream ranks behind those known to be fast. */
+    rtt_us = rtt_us != 0 ? rtt_us : PATIENCE_MS * 1000;
     return rtt_us + (uint64_t)peer_errors(p) * ERROR_COST_US + (uint64_t)silent_over(p, is_tcp) * SILENT_COST_US;
 }
 
@@ -63,7 +63,7 @@ uint8_t forward_server_best(const struct forward *f, uint32_t servers, bool is_t
     return best;
 }
 
-/* One query may be lost. */
+/* A single timeout may be packet loss, so at least two are required in total. */
 bool forward_servers_are_silent(const struct forward *f, uint32_t servers, bool is_tcp)
 {
     uint32_t sum = 0;
@@ -121,7 +121,7 @@ bool forward_server_is_there(const struct forward *f, uint8_t server, uint64_t n
     return p->lost_ms == 0 || now_ms - p->lost_ms >= LOST_MS || peer_silent(p) < LOST_MIN;
 }
 
-/* Smoothed as TCP does it, RFC 6298 section 2. */
+/* Updates the smoothed round-trip time and its deviation as TCP does (RFC 6298 section 2). */
 static void learn(struct forward_peer *p, uint64_t ms)
 {
     uint32_t now_us = (uint32_t)(ms < 60000 ? ms * 1000 : 60000000) + 1, rtt_us = peer_rtt(p);
@@ -177,7 +177,8 @@ void forward_server_heard(struct forward *f, uint8_t server, uint64_t now_ms)
         learn(p, now_ms - p->sent_ms);
 }
 
-/* Nobody knows how long it would have taken, but so long at least: it must win a race to become the best. */
+/* The elapsed time is a lower bound of the upstream's RTT. Raising the estimate means it must win a race to rank
+ * first. */
 void forward_server_beaten(struct forward *f, const struct forward_try *t, uint64_t now_ms)
 {
     struct forward_peer *p = &f->peers[t->server];
@@ -186,7 +187,7 @@ void forward_server_beaten(struct forward *f, const struct forward_try *t, uint6
         atomic_store_explicit(&p->rtt_us, (uint32_t)least_us, memory_order_relaxed);
 }
 
-/* ── paths ── */
+/* ── sockets ── */
 
 static uint16_t path_open(struct forward *f, uint8_t server, bool is_tcp, uint64_t now_ms)
 {

@@ -1,5 +1,5 @@
-/* Reads and writes what the forwarder sends and gets. An answer is believed by its head alone: flags and question; what
- * follows goes on as it came, and is the client's to judge. */
+/* Reads and writes the forwarder's packets. Only the header and question of a response are validated. The records are
+ * relayed unchanged, for the client to validate. */
 #include "forward/wire.h"
 
 #include <string.h>
@@ -7,7 +7,7 @@
 #include "base/rng.h"
 #include "dns/wire.h"
 
-#define EDE_LEN 6 /* the option: code, length, info code */
+#define EDE_LEN 6 /* Size of an EDE option without text: option code, length and info code. */
 
 void forward_query_make(struct forward_query *out, const struct question *q, const uint8_t *packet, bool is_tcp)
 {
@@ -61,7 +61,7 @@ static bool is_letter(uint8_t byte)
     return (byte | 0x20) >= 'a' && (byte | 0x20) <= 'z';
 }
 
-/* Length octets are below 64: they are no letters. */
+/* Label length octets are below 64, so they are never mistaken for letters. */
 void forward_query_mix(const struct forward_query *q, uint64_t seed, uint8_t out[FORWARD_QUERY_MAX])
 {
     struct rng rng = {.state = seed};
@@ -119,7 +119,7 @@ bool forward_is_bare_error(const uint8_t *packet, size_t len)
            (rcode == DNS_FORMERR || rcode == DNS_SERVFAIL || rcode == DNS_NOTIMP || rcode == DNS_REFUSED);
 }
 
-/* The fixed part of the OPT that an answer ends with; NULL: there is none. */
+/* Returns the fixed fields (from TYPE on) of the OPT record that ends the response, or NULL if there is none. */
 static const uint8_t *find_opt(const uint8_t *packet, size_t len)
 {
     struct wire_reader r = wire_reader(packet + DNS_HEADER_LEN, len - DNS_HEADER_LEN);
@@ -169,9 +169,9 @@ size_t forward_add_option(uint8_t *packet, size_t len, size_t cap, const uint8_t
     return len + option_len;
 }
 
-/* ── answers of our own ── */
+/* ── locally generated responses ── */
 
-/* Header and question; records follow. */
+/* Writes the header and question, and returns a writer for the records. */
 static struct wire_writer begin(const struct forward_query *q, const struct forward_status *status, uint8_t *out)
 {
     uint16_t copied = wire_get16(q->bytes + 2) & (DNS_RD | DNS_CD);
@@ -200,24 +200,24 @@ static size_t end(const struct forward_query *q, int ede, uint8_t *out, struct w
 size_t forward_write_status(const struct forward_query *q, const struct forward_status *status, uint8_t *out)
 {
     struct wire_writer w = begin(q, status, out);
-    /* RFC 6891 section 7: without an OPT the client knows that it may ask without one */
+    /* FORMERR without an OPT record tells the client to retry without EDNS (RFC 6891 section 7). */
     if (status->rcode == DNS_FORMERR)
         return q->end;
     return end(q, status->ede, out, &w);
 }
 
-/* ── names that never leave this host ── */
+/* ── locally served zones ── */
 
 enum kept_kind {
-    KEPT_LOOPBACK, /* it and all below it are this host */
-    KEPT_MISSING,  /* neither it nor anything below it exists in DNS */
-    KEPT_PARENT,   /* it exists, for domains of ours may be directly below it (RFC 8020); nothing else is */
-    KEPT_EMPTY,    /* it exists, and nothing below it does */
+    KEPT_LOOPBACK, /* The apex and all names below it resolve to the loopback address. */
+    KEPT_MISSING,  /* The apex and all names below it are NXDOMAIN. */
+    KEPT_PARENT,   /* Only the apex exists. NXDOMAIN there would hide served domains below it (RFC 8020). */
+    KEPT_EMPTY,    /* An empty reverse zone, with records only at the apex. */
 };
 
 struct forward_kept {
     enum kept_kind kind;
-    const char *domain; /* in wire form; the root's byte is the string's end */
+    const char *domain; /* In wire format. The string's NUL is the root label. */
 };
 
 /* clang-format off */
@@ -228,10 +228,10 @@ struct forward_kept {
 
 static const struct forward_kept table[] = {
     {KEPT_LOOPBACK, "\11localhost"}, /* RFC 6761 section 6.3 */
-    {KEPT_MISSING, "\7invalid"},     /* section 6.4 */
+    {KEPT_MISSING, "\7invalid"},     /* RFC 6761 section 6.4 */
     {KEPT_PARENT, "\5local"},        /* RFC 6762 section 22.1 */
     {KEPT_MISSING, "\5onion"},       /* RFC 7686 section 2 */
-    /* RFC 6303 section 4, and RFC 7793 for 100.64.0.0/10, which is left to the upstreams: providers use it */
+    /* Reverse zones of RFC 6303 section 4. 100.64.0.0/10 (RFC 7793) is still forwarded, because providers use it. */
     {KEPT_EMPTY, V4("\2" "10")},
     {KEPT_EMPTY, V4("\2" "16\3" "172")},
     {KEPT_EMPTY, V4("\2" "17\3" "172")},
@@ -268,7 +268,7 @@ static const struct forward_kept table[] = {
 };
 /* clang-format on */
 
-/* Only names below these are in the table: most others are done with after one look. */
+/* Fast pre-check: returns true if the name ends in a top-level domain that occurs in the table. */
 static bool is_top_of_table(const uint8_t *exact, size_t len)
 {
     static const char *const tops[] = {"\11localhost", "\7invalid", "\5local", "\5onion", "\4arpa"};
@@ -291,8 +291,8 @@ const struct forward_kept *forward_kept_find(const uint8_t *exact, size_t len, s
     return NULL;
 }
 
-#define KEPT_TTL_S    10800 /* RFC 6303 section 3, as are the other numbers of its SOA */
-#define REVERSE_TTL_S 5     /* an instance may be registered at the address at any time */
+#define KEPT_TTL_S    10800 /* This TTL and the SOA timers are from RFC 6303 section 3. */
+#define REVERSE_TTL_S 5     /* Short, because an instance may register with the address at any time. */
 
 static void write_loopback(struct wire_writer *w, uint16_t type)
 {
@@ -321,7 +321,7 @@ static void write_soa(struct wire_writer *w, uint16_t apex, uint32_t ttl_s)
         wire_write_u32(w, numbers[i]);
 }
 
-/* The name server of an empty zone is itself. */
+/* Writes the NS record of an empty zone, which points to the zone apex. */
 static void write_ns(struct wire_writer *w, uint16_t apex, uint32_t ttl_s)
 {
     wire_write_u16(w, apex);
@@ -332,7 +332,8 @@ static void write_ns(struct wire_writer *w, uint16_t apex, uint32_t ttl_s)
     wire_write_u16(w, apex);
 }
 
-/* Part of an address, so that an instance's may be below it: to deny that would deny them, too (RFC 8020). */
+/* Returns true for the reverse name of a partial address. NXDOMAIN would hide instance addresses below it (RFC
+ * 8020). */
 static bool is_partial(const struct forward_query *q, const struct forward_kept *kept)
 {
     unsigned n = 0, all = strstr(kept->domain, "\3ip6") != NULL ? 34 : 6;

@@ -1,10 +1,10 @@
-/* Packets of the forwarder: what goes to an upstream, whether an answer belongs to it, and answers of our own.
+/* Wire format of the forwarder: builds upstream queries, matches responses, and writes locally generated responses.
  *
- * An upstream gets the client's question with its flags RD, AD and CD, and an OPT if the client sent one, with its DO.
- * The rest of the client's OPT ends here: it is between two neighbours (RFC 6891 section 6.1.1).
+ * An upstream query has the client's question, its RD, AD and CD flags and, if the client used EDNS, an OPT record with
+ * its DO bit. The rest of the client's OPT record is hop-by-hop and is dropped (RFC 6891 section 6.1.1).
  *
- * The name is in lower case in all that is here: a thousand spellings of it are one question, else they were as many
- * queries, and answers to guess. Each client gets its own spelling back at the end. */
+ * Names are kept in lower case, so that case variants are coalesced. Otherwise each variant would be another upstream
+ * query and another chance to spoof a response. Each client's letter case is restored in its response. */
 #ifndef FORWARD_WIRE_H
 #define FORWARD_WIRE_H
 
@@ -14,57 +14,60 @@
 #define FORWARD_QUERY_MAX (DNS_HEADER_LEN + DNS_NAME_MAX + 4 + DNS_OPT_LEN)
 
 struct forward_query {
-    uint16_t len, end;                /* end: behind the question; less than len if there is an OPT */
-    bool is_tcp;                      /* as the client came, so it goes on */
-    uint8_t bytes[FORWARD_QUERY_MAX]; /* the id is 0 */
+    uint16_t len, end;                /* `end` is the offset after the question; it is below `len` if an OPT follows. */
+    bool is_tcp;                      /* The client used TCP, so the query is forwarded over TCP. */
+    uint8_t bytes[FORWARD_QUERY_MAX]; /* The query in wire format, with ID 0. */
 };
 
 static inline uint8_t forward_query_name_len(const struct forward_query *q)
 {
     return (uint8_t)(q->end - DNS_HEADER_LEN - 4);
 }
+/* Builds the upstream query from the client's `packet` and its parsed form `q`. */
 void forward_query_make(struct forward_query *out, const struct question *q, const uint8_t *packet, bool is_tcp);
-/* The same question, without RD, for a name with `to` in place of the last `n` bytes. False: it is too long. */
+/* Copies the query, clears RD and replaces the last `n` bytes of the name with `to`. Returns false if it is too
+ * long. */
 bool forward_query_move(const struct forward_query *q, size_t n, const struct dns_name *to, struct forward_query *out);
-/* Gives it an OPT if it has none. */
+/* Adds an OPT record unless the query has one. */
 void forward_query_extend(struct forward_query *q);
 bool forward_query_is_same(const struct forward_query *a, const struct forward_query *b);
-/* The letters of its name in cases that depend on `seed`; 0: all are lower. */
+/* Copies the query to `out` and randomises the letter case of its name from `seed`. A seed of 0 keeps lower case. */
 void forward_query_mix(const struct forward_query *q, uint64_t seed, uint8_t out[FORWARD_QUERY_MAX]);
 
-/* How a client spells the name of its query, in few bytes. */
+/* The letter case of a client's query name, which forward_case_save extracts from the client's packet. */
 struct forward_spelling {
-    uint64_t upper[DNS_NAME_MAX / 64 + 1]; /* a bit for each byte of the name */
+    uint64_t upper[DNS_NAME_MAX / 64 + 1]; /* One bit per byte of the name, set for an upper-case letter. */
 };
 struct forward_spelling forward_spelling_read(const struct forward_query *q, const uint8_t *packet);
-/* Into an answer: records whose names point to the question's follow. */
+/* Restores the client's case in the question of a response, and thus in all names that are compressed against it. */
 void forward_spelling_write(const struct forward_spelling *s, const struct forward_query *q, uint8_t *packet);
 
-/* Is this the answer to the query, as it was sent with `seed`? Servers may change the case of the name where seed is 0.
- * If it is, it gets RA. */
+/* Returns true and sets RA if `packet` is a response to the question of `q`. Unless `seed` is 0, the name must have
+ * exactly the randomised case that was sent. */
 bool forward_is_answer(const struct forward_query *q, uint64_t seed, uint8_t *packet, size_t len);
-/* Is it an error without the question? Servers send these to who may not ask them, or if they know no EDNS. */
+/* Returns true for an error response without a question, as servers send if they deny access or do not support EDNS. */
 bool forward_is_bare_error(const uint8_t *packet, size_t len);
-/* Does it answer with more than a CNAME? */
+/* Returns true if the answer section has records beyond a CNAME chain, or the CNAME that was queried. */
 bool forward_has_records(const uint8_t *packet, size_t len);
-/* The info code of its first EDE; -1: it has none. */
+/* Returns the info code of the response's first Extended DNS Error, or -1 if there is none. */
 int forward_ede(const uint8_t *packet, size_t len);
-/* Puts an option into the OPT that an answer ends with; returns the new length. The answer stays as it is where there
- * is none, or no room for it. */
+/* Appends an EDNS option to the response's trailing OPT record and returns the new length. Leaves the response
+ * unchanged if there is no such record or the option does not fit. */
 size_t forward_add_option(uint8_t *packet, size_t len, size_t cap, const uint8_t *option, size_t option_len);
 
-/* Answers of our own; the client's id is `id`. Both return the length; cap: at least DNS_UDP_MIN. */
+/* forward_write_status writes a response without records and returns its length. `out` must hold DNS_UDP_MIN bytes. */
 enum forward_status_flags { FORWARD_TRUNCATED = DNS_TC, FORWARD_OURS = DNS_AA };
 struct forward_status {
     uint16_t id, rcode, flags;
-    int ede; /* -1: none */
+    int ede; /* Extended DNS Error code, or -1 for none. */
 };
 size_t forward_write_status(const struct forward_query *q, const struct forward_status *status, uint8_t *out);
 
-/* Names that never leave this host (RFC 6761, 6762, 6303, 7686): NULL: the name is none of them. `exact`: folded. */
+/* A zone that is answered locally instead of forwarded (RFC 6761, 6762, 6303, 7686). forward_local_find returns the
+ * zone of the lower-case name `exact`, or NULL, and sets `*at` to the offset of the zone apex within the name. */
 struct forward_kept;
 const struct forward_kept *forward_kept_find(const uint8_t *exact, size_t len, size_t *at);
-/* `at`: where in the name its domain begins. */
+/* Writes the response for a result of forward_local_find to `out` (DNS_UDP_MIN bytes). Returns its length. */
 size_t forward_write_kept(const struct forward_query *q, uint16_t id, const struct forward_kept *kept, size_t at,
                           uint8_t *out);
 

@@ -5,7 +5,7 @@
 
 #define AT(field) .offset = offsetof(struct config_health, field)
 
-/* The registry implements flap damping, so its options receive these values. */
+/* The registry implements flap suppression, so the flap options are copied into its options. */
 static int finish(const struct draft_section *s, struct config *c, struct err *e)
 {
     const struct config_health *o = s->values;

@@ -7,7 +7,7 @@
 struct config_health {
     uint32_t max_probes;
     uint32_t flap_changes, flap_window_ms, flap_hold_ms, flap_hold_max_ms;
-    char *ca_file; /* for TLS checks; NULL: the system's trust store */
+    char *ca_file; /* CA certificates for TLS checks, or NULL for the system's trust store */
 };
 
 extern const struct config_section health_section;

@@ -1,23 +1,20 @@
-/* The plan of all probes.
+/* The probe scheduler. Instances come and go while slow probes run, yet no check may be missed or probed twice
+ * concurrently, so scheduling is kept separate from I/O.
  *
- * Why: probes are slow and many, instances come and go while they run, and nobody may be forgotten or probed twice at a
- * time. So what is due when is decided here, on virtual time, and carried out elsewhere.
+ * An instance with checks has a `plan` with one slot per check. Each slot cycles through three states:
  *
- * The happy path: an instance with checks gets a `plan` with one slot per check. A slot is in exactly one of three
- * places, and goes round:
- *
- *          arm(now)            due                  place free
+ *          arm(now)            due               below max_probes
  *     new ─────────► wheel ─────────► waiting FIFO ─────────► running
  *                      ▲                                         │ health_done
  *                      └──────── max(start + interval, now) ◄────┘
  *
- * A running probe is a `struct active_probe` that keeps alive everything the prober reads, because the instance may be
- * replaced, get other checks by a reload, or be freed with its service while the probe is under way.
+ * A `struct active_probe` holds references to everything that the prober reads, because the instance may be replaced,
+ * reconfigured or freed during the probe. The probe is then detached from its slot. It counts as running until it ends,
+ * and its result is discarded.
  *
- * What can go wrong: the instance goes (its runs lose their slot and are dropped when they end, still counted as
- * running until then); no memory for a run (the slot stays first in the queue and is tried again after RETRY_MS); no
- * memory for a plan (reported; health_resync makes up for it); more due than max_probes (they wait in order of their
- * due times, to a tick of the wheel). */
+ * Waiting slots are ordered by due time, to the resolution of the timing wheel. If a probe cannot be allocated, its
+ * slot stays at the head of the queue and is retried after RETRY_MS. If a plan cannot be allocated, the caller must
+ * call health_resync. */
 #include "health/scheduler.h"
 
 #include <stdlib.h>
@@ -27,49 +24,49 @@
 #include "base/wheel.h"
 
 #define RETRY_MS      100
-#define FIRST_GAP_US  500 /* between first probes, so that thousands of them leave the others their time */
-#define FIRST_AT_ONCE 64  /* but so many need not wait for each other */
+#define FIRST_GAP_US  500 /* spacing of new checks' first probes, so that they do not delay other checks */
+#define FIRST_AT_ONCE 64  /* number of first probes that may start in a burst, without spacing */
 
 const uint32_t health_late_ms[HEALTH_LATE_STEPS] = {10, 50, 200, 1000};
 
 struct slot {
-    struct wheel_entry timer; /* deadline_ms stays readable after it fired: when the probe was due */
+    struct wheel_entry timer; /* after the timer fires, deadline_ms still holds the probe's due time */
     struct list waiting;
     struct plan *plan;
-    struct active_probe *run; /* NULL: not running */
+    struct active_probe *run; /* the running probe, or NULL */
 };
 
-struct plan { /* instance->checks->health */
+struct plan { /* one instance's probe schedule, stored in instance->checks->health */
     struct list link;
     struct instance *instance;
     uint32_t epoch;
     uint16_t n_slots;
-    struct slot slots[]; /* by index of the check; those of ttl checks are never armed */
+    struct slot slots[]; /* one per check; the slots of TTL checks are never scheduled */
 };
 
 struct active_probe {
-    struct map_node node; /* by probe */
+    struct map_node node; /* in health->runs, keyed by probe ID */
     uint64_t probe;
-    struct slot *slot; /* NULL: nobody wants the result any more */
-    uint64_t next_ms;  /* start + interval with jitter */
+    struct slot *slot; /* NULL if the check was removed and the result must be discarded */
+    uint64_t next_ms;  /* due time of the next probe: start time plus the jittered interval */
     uint32_t epoch;
     uint16_t check;
-    struct description *desc, *spec_owner; /* a reference each */
+    struct description *desc, *spec_owner; /* both are counted references */
     const struct check_spec *spec;
     char service[SERVICE_NAME_MAX + 1];
 };
 
 struct health {
     struct wheel wheel;
-    struct list waiting; /* of slots, the longest waiting first */
+    struct list waiting; /* due slots in FIFO order */
     struct list plans;
     struct map runs;
-    struct active_probe *last; /* handed out by health_done, kept for its pointers */
+    struct active_probe *last; /* last completed probe; the event from health_done points into it */
     struct rng rng;
     uint32_t max_probes;
-    uint64_t first_us; /* when the next first probe has its turn */
+    uint64_t first_us; /* pacing clock for the first probes of new checks */
     uint64_t last_probe;
-    uint64_t retry_ms; /* do not start anything before: memory was short */
+    uint64_t retry_ms; /* after an allocation failure, no probe starts before this time */
     struct health_counts counts;
 };
 
@@ -131,13 +128,13 @@ void health_set_max_probes(struct health *h, uint32_t max_probes)
 
 /* ── slots and plans ── */
 
-/* A slot of a check that is probed is always in one of the three places. */
+/* Returns true if the slot is scheduled, waiting or running, which holds for every check except TTL checks. */
 static bool is_probed(const struct slot *s)
 {
     return wheel_is_armed(&s->timer) || !list_is_empty(&s->waiting) || s->run != NULL;
 }
 
-/* Takes the slot out of all three places. A run in flight goes on, for nobody. */
+/* Unschedules the slot. A running probe continues, but its result will be discarded. */
 static void slot_clear(struct health *h, struct slot *s)
 {
     h->counts.checks -= is_probed(s);
@@ -181,7 +178,7 @@ static uint64_t first_due(struct health *h, uint64_t now_ms)
     return h->first_us <= now_us ? now_ms : (h->first_us + 999) / 1000;
 }
 
-/* Makes the plan fit the checks and the address that the instance has now: another epoch when either is another one. */
+/* Rebuilds the instance's probe schedule if its checks or address changed, as indicated by a new epoch. */
 static int plan_sync(struct health *h, struct instance *i, uint64_t now_ms)
 {
     const struct plan *old = i->checks != NULL ? i->checks->health : NULL;
@@ -273,8 +270,8 @@ static struct active_probe *run_new(struct health *h, struct slot *s, uint64_t n
     return run;
 }
 
-/* A slice of them: after a standstill there may be as many as there are checks. The rest waits in the wheel, where it
- * is due first, and is as late as it is when its turn comes. */
+/* Moves at most HEALTH_BATCH due slots to the waiting queue, because every check may be due after a stall. The rest
+ * stay in the timing wheel with their original due times. */
 static void take_due(struct health *h, uint64_t now_ms)
 {
     struct wheel_entry *e;

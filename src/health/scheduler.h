@@ -1,14 +1,13 @@
-/* When which check is probed: the plan of all probes on virtual time. Pure: it opens nothing and reads no clock.
+/* Schedules health check probes. Performs no I/O and reads no clock.
  *
  *     EFFECT_CHANGE ──► health_effect ──► plan ──► health_due ──► probe_job ──► health/io/prober
  *                                                                                  │ result
  *     registry_step ◄── EVENT_PROBE_RESULT ◄── health_done ◄───────────────────────┘
  *
- * The first probe of a check is due at once (of thousands that come together, two in a millisecond: those that run
- * already keep their time), later ones at `interval` +- 10 %, counted from the start of the one before; at most
- * `max_probes` run at a time, the longest waiting first. A probe that overruns its interval delays the next one, never
- * doubles it. ttl checks are never probed: the registry times them. Each call costs O(1) per probe, whatever the number
- * of checks. Control thread only; `now_ms` is one clock that never goes back. */
+ * A check's first probe is due immediately, but a burst of new checks is paced at two per millisecond so that existing
+ * checks stay on schedule. Later probes are due `interval` +- 10 % after the start of the previous one. At most
+ * `max_probes` run concurrently; the rest wait in FIFO order. Probes of one check never overlap. TTL checks are timed
+ * by the registry instead. Each call costs O(1) per probe. Control thread only; `now_ms` must be monotonic. */
 #ifndef HEALTH_SCHEDULER_H
 #define HEALTH_SCHEDULER_H
 
@@ -21,60 +20,61 @@
 
 #define HEALTH_JITTER_PERCENT 10
 #define HEALTH_LATE_STEPS     4
-#define HEALTH_SLICE          1024                       /* checks that one health_due finds to be due at most */
-extern const uint32_t health_late_ms[HEALTH_LATE_STEPS]; /* grows */
+#define HEALTH_SLICE          1024                       /* maximum due checks queued per health_due call */
+extern const uint32_t health_late_ms[HEALTH_LATE_STEPS]; /* ascending thresholds for counting delayed probes */
 
 struct health;
 
 struct probe_job {
-    uint64_t probe;                        /* handed back to health_done */
-    const struct check_spec *spec;         /* valid until health_done of this probe: the plan holds its owner */
-    const struct description *desc;        /* likewise, by a reference; address and port of the instance */
-    const char *service, *id;              /* likewise; as shown */
-    const struct instance *instance;       /* valid until the next effect */
-    const struct host_addresses *resolved; /* likewise; registry_addresses of it, for the caller to set */
-    uint16_t check;                        /* index of the check */
-    uint64_t late_ms;                      /* since it was due */
+    uint64_t probe;                  /* probe ID, to be passed to health_done */
+    const struct check_spec *spec;   /* valid until health_done is called for this probe */
+    const struct description *desc;  /* the instance's address and port; valid until health_done */
+    const char *service, *id;        /* display names; valid until health_done */
+    const struct instance *instance; /* valid until the registry next changes */
+    /* the caller sets this from registry_addresses; valid as long as `instance` */
+    const struct host_addresses *resolved;
+    uint16_t check;   /* index among the instance's checks */
+    uint64_t late_ms; /* delay between the probe's due time and its start */
 };
 
-/* max_probes >= 1. ERR_NOMEM. */
+/* Creates a scheduler. `max_probes` must be at least 1; `seed` seeds the jitter. Returns 0 or ERR_NOMEM. */
 int health_new(uint32_t max_probes, uint64_t seed, uint64_t now_ms, struct health **out) MUST_CHECK;
-/* Probes that still run are forgotten. Touches no instance, so the registry may be gone already. */
+/* Discards running probes. Does not access instances, so the registry may be freed first. */
 void health_free(struct health *h);
-/* From the next health_due on; probes above a lowered bound run to their end. */
+/* Sets the concurrency limit for later health_due calls. Lowering it does not cancel running probes. */
 void health_set_max_probes(struct health *h, uint32_t max_probes);
-/* EFFECT_CHANGE; others are ignored. An instance whose checks and address stay keeps its schedule; other checks start
- * afresh, and what is in flight for the old ones is dropped when it ends. ERR_NOMEM: the instance has no probes until
- * health_resync. */
+/* Updates the schedule for an EFFECT_CHANGE and ignores other effects. If the instance's checks or address changed, its
+ * schedule restarts and the results of running probes are discarded. After ERR_NOMEM, the instance is not probed until
+ * health_resync succeeds. */
 int health_effect(struct health *h, const struct effect *x, uint64_t now_ms) MUST_CHECK;
-/* Makes up for a health_effect that found no memory: looks at every instance, so only then. ERR_NOMEM: again later. */
+/* Recovers from a failed health_effect by scanning all instances, which is expensive. Retry later on ERR_NOMEM. */
 int health_resync(struct health *h, const struct registry *r, uint64_t now_ms) MUST_CHECK;
-/* Up to `cap` probes to start now; each counts as running until health_done. Takes a slice of what is due
- * into the line of those that wait; health_next_ms is not in the future while there is more. */
+/* Returns up to `cap` probes to start now; each counts as running until health_done. A call handles at most
+ * HEALTH_BATCH due checks. If more are due, health_next_ms requests another call immediately. */
 size_t health_due(struct health *h, uint64_t now_ms, struct probe_job *out, size_t cap);
-/* The probe ended. Fills `ev` (EVENT_PROBE_RESULT; pointers valid until the next call here, `output` as long as the
- * caller's) and returns true, or returns false if the result is of no use: the instance is gone or has other checks or
- * another address, or the probe could not be made (CHECK_NONE), which says nothing about the instance. */
+/* Completes a probe. Returns true and fills `ev` with an EVENT_PROBE_RESULT, which borrows `output` and is valid until
+ * the next call. Returns false if the result must be ignored: the status is CHECK_NONE, the instance was removed, or
+ * its checks or address changed. */
 bool health_done(struct health *h, uint64_t probe, enum check_status status, const char *output, uint64_t now_ms,
                  struct event *ev);
-/* When health_due has work, never later than that; 0: now; UINT64_MAX: none before the next effect or result. */
+/* Returns when to call health_due next: 0 for immediately, or UINT64_MAX if nothing is scheduled. */
 uint64_t health_next_ms(const struct health *h);
 
 struct health_counts {
-    uint64_t started;                     /* since the start */
-    uint64_t failed;                      /* of them: could not be made (CHECK_NONE) */
-    uint64_t results[CHECK_CRITICAL + 1]; /* of those that ended, by status */
-    uint64_t running;                     /* now */
-    uint64_t waiting;                     /* due, but max_probes run */
-    uint64_t checks;                      /* that are probed, now */
-    uint64_t skipped;                     /* whole intervals that went by while a due probe waited for its start */
-    uint64_t late[HEALTH_LATE_STEPS];     /* starts that were later than health_late_ms[i] */
-    uint64_t late_max_ms;                 /* longest wait between due and started */
+    uint64_t started;                     /* probes attempted since startup */
+    uint64_t failed;                      /* attempts that failed for a local reason (CHECK_NONE) */
+    uint64_t results[CHECK_CRITICAL + 1]; /* completed probes by status */
+    uint64_t running;                     /* probes in progress */
+    uint64_t waiting;                     /* due probes delayed by the max_probes limit */
+    uint64_t checks;                      /* checks currently scheduled */
+    uint64_t skipped;                     /* whole check intervals missed while due probes waited */
+    uint64_t late[HEALTH_LATE_STEPS];     /* probes that started more than health_late_ms[i] late */
+    uint64_t late_max_ms;                 /* longest delay between a probe's due time and its start */
 };
 void health_counts(const struct health *h, struct health_counts *out);
 
 extern const struct metric_table health_metrics;
-/* `max_connections` is the prober's limit on persistent connections. */
+/* Emits the health metrics. `max_connections` is the prober's limit on persistent connections. */
 void health_collect(const struct health *h, size_t max_connections, struct metric_sink *sink);
 
 #endif

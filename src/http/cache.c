@@ -1,7 +1,7 @@
-/* A slot for each hash of a question: route, argument and parameters, but for those that do not change the reply. A new
- * question takes the slot of an old one.
+/* A direct-mapped cache. The key consists of the route, the path argument and the parameters that affect the response.
+ * A new entry evicts the previous one in its slot.
  *
- * The version is more than the service's revision: the output of a check changes without one. */
+ * The version covers more than the service's revision, because check output can change without a new revision. */
 #include "http/cache.h"
 
 #include <stdlib.h>
@@ -11,10 +11,10 @@
 
 #define SLOTS        256
 #define QUESTION_MAX 256
-#define BYTES_MAX    (64 * 1024 * 1024) /* of all bodies; with more all are given up */
+#define BYTES_MAX    (64 * 1024 * 1024) /* total size of cached bodies; entries are evicted to stay within it */
 
 struct http_cache_slot {
-    struct http_reply *reply; /* NULL: free */
+    struct http_reply *reply; /* NULL if the slot is unused */
     const struct http_route *route;
     uint64_t version;
     size_t len;
@@ -29,7 +29,7 @@ struct http_cache {
 
 struct http_cache_key {
     char text[QUESTION_MAX];
-    size_t len; /* 0: too long to be kept */
+    size_t len; /* 0 if the key is too long, which disables caching */
 };
 
 struct http_cache *http_cache_new(uint64_t key)
@@ -73,7 +73,7 @@ uint64_t http_cache_version(const struct service *s, uint64_t index)
     return version;
 }
 
-/* ── questions ── */
+/* ── cache keys ── */
 
 static bool changes_nothing(const char *name)
 {
@@ -100,7 +100,7 @@ static struct http_cache_slot *slot_of(struct http_call *call, struct http_cache
     const struct http_target *t = &call->request->target;
     struct http_cache *c = call->server->cache;
     q->len = 1;
-    q->text[0] = (char)call->is_synced; /* a header says so */
+    q->text[0] = (char)call->is_synced; /* affects the X-Consul-Effective-Consistency header */
     add(q, call->args[0]);
     for (size_t i = 0; i < t->n_params; i++) {
         if (changes_nothing(t->params[i].name))

@@ -1,5 +1,5 @@
-/* Replies about a service that many ask for: written once for each change, then shared. When thousands wait for a
- * service, its change costs one reply and thousands of sends. */
+/* Cache of per-service HTTP responses. When a change wakes thousands of blocking queries, the response is encoded once
+ * and shared by all of them. */
 #ifndef HTTP_CACHE_H
 #define HTTP_CACHE_H
 
@@ -7,15 +7,15 @@
 
 struct http_cache;
 
-/* NULL: out of memory. */
+/* `key` is a random hash seed. Returns NULL if out of memory. */
 struct http_cache *http_cache_new(uint64_t key) MUST_CHECK;
-void http_cache_free(struct http_cache *c); /* NULL is allowed */
+void http_cache_free(struct http_cache *c); /* accepts NULL */
 
-/* What a reply says: it holds while this is the same. */
-uint64_t http_cache_version(const struct service *s, uint64_t index); /* `s` may be NULL */
-/* True: call->reply is what was kept for the same question of the same version. */
+/* Hashes the state of a service, which may be NULL. A cached response is valid while the hash is unchanged. */
+uint64_t http_cache_version(const struct service *s, uint64_t index);
+/* Looks for a response to an equivalent request at this version. On a hit, sets call->response and returns true. */
 bool http_cache_find(struct http_call *call, uint64_t version);
-/* Keeps call->reply, which is complete. */
+/* Adds call->response, which must be complete, to the cache. */
 void http_cache_keep(struct http_call *call, uint64_t version);
 
 #endif

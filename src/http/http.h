@@ -1,17 +1,17 @@
-/* HTTP without sockets: a request is a plain struct, a route is a row of a table, a handler is a function.
+/* HTTP request handling without I/O. A request is a plain struct, and a route table maps it to a handler function.
  *
- *     request ──► http_call_begin: route, token, rights
+ *     request ──► http_call_begin: route, token, permissions
  *                      │
  *                      ▼
- *                 http_call_run ─┬─► HTTP_REPLIED: call->reply
- *                      ▲         ├─► HTTP_STREAM: the head now, the body as it is produced
- *                      │         ├─► HTTP_EVENT: call->event goes to core_event, ────────────┐
- *                      │         │               its EFFECT_REPLY returns as call->answer    │
- *                      │         └─► HTTP_WAIT: until call->wait ends ───────────────────────┤
- *                      └─────────────────────────────────────────────────────────────────────┘
+ *                 http_call_run ─┬─► HTTP_RESPONDED: send call->response
+ *                      ▲         ├─► HTTP_STREAM: send the headers now and the body incrementally
+ *                      │         ├─► HTTP_EVENT: submit call->event to the core; ──────────────┐
+ *                      │         │               its EFFECT_REPLY becomes call->result         │
+ *                      │         └─► HTTP_WAIT: suspend until call->wait ends ─────────────────┤
+ *                      └───────────────────────────────────────────────────────────────────────┘
  *
- * A handler never blocks. What it has to wait for it returns; then it is run again, with `step` one higher for each
- * answer. Who calls (io/http.h, or a test) owns the loop. Control thread only. */
+ * A handler never blocks. It returns HTTP_EVENT or HTTP_WAIT and is run again later; each event result increments
+ * `step`. The caller (io/server.h or a test) drives this loop. Control thread only. */
 #ifndef HTTP_HTTP_H
 #define HTTP_HTTP_H
 
@@ -34,7 +34,7 @@ struct http_token;
 struct notices;
 
 enum http_method {
-    HTTP_GET = 1 << 0, /* HEAD, too */
+    HTTP_GET = 1 << 0, /* also used for HEAD */
     HTTP_PUT = 1 << 1,
     HTTP_POST = 1 << 2,
     HTTP_DELETE = 1 << 3,
@@ -42,128 +42,130 @@ enum http_method {
     HTTP_OTHER = 1 << 5,
 };
 
-/* All pointers live as long as the call. */
+/* All pointers must remain valid for the lifetime of the http_call. */
 struct http_request {
     enum http_method method;
     const char *method_name;
     struct http_target target;
-    const char *token;         /* of X-Consul-Token, Authorization: Bearer, or ?token=; NULL: none */
-    const char *last_event_id; /* headers as they came; NULL: none */
+    const char *token;         /* from X-Consul-Token, Authorization: Bearer or ?token=; NULL if absent */
+    const char *last_event_id; /* Last-Event-ID header, or NULL */
     const char *if_none_match;
-    const char *peer; /* the address of who asks, if that is another machine; NULL: this one */
-    const char *host; /* the name or address by which this server is asked; NULL: none is said, or TLS has proved it */
-    const char *origin; /* of the page that made a browser ask; NULL: none, or it only reads */
-    bool is_cross_site; /* a browser says that a page of somebody else made it ask */
-    bool is_browser;    /* which a page cannot hide from other sites */
-    const char *body;   /* NUL-terminated; "" */
+    const char *peer;   /* the client's IP address, or NULL if the client is on this machine */
+    const char *host;   /* Host header; NULL if absent or over TLS, where it needs no validation */
+    const char *origin; /* Origin header, or NULL; browsers may omit it for reads */
+    bool is_cross_site; /* Sec-Fetch-Site shows that a page of another origin sent the request */
+    bool is_browser;    /* the User-Agent is a browser's; a page cannot hide this in a cross-site request */
+    const char *body;   /* NUL-terminated; "" if there is no body */
     size_t body_len;
 };
 
-/* ── replies ── */
+/* ── responses ── */
 
 #define HTTP_HEADERS_MAX 10
 
 struct http_header {
-    const char *name; /* a constant */
+    const char *name; /* static string */
     char value[80];
 };
 
-/* Immutable once it was given; many requests may share one. */
+/* A reference-counted response. It is immutable once complete, so that many requests can share it. */
 struct http_reply {
     uint32_t refs;
     uint16_t status;
-    const char *type; /* Content-Type, a constant; NULL: none */
+    const char *type; /* Content-Type as a static string, or NULL */
     struct http_header headers[HTTP_HEADERS_MAX];
     size_t n_headers;
     struct buf body;
-    const char *fixed; /* if not NULL the body is this constant, of fixed_len bytes */
+    const char *fixed; /* if not NULL, static_len bytes to send instead of `body` */
     size_t fixed_len;
-    void *sent; /* of who sends it, made once for all that share it */
+    void *sent; /* the I/O layer's response object, created once and shared */
     void (*free_sent)(void *sent);
-    size_t *held; /* of who sends it: bytes of all bodies that are there; NULL: not counted */
+    size_t *held; /* the I/O layer's total of buffered body bytes, reduced on free; may be NULL */
 };
 
+/* Add and drop a reference. Dropping the last one frees the response. */
 struct http_reply *http_reply_ref(struct http_reply *r);
-void http_reply_unref(struct http_reply *r); /* NULL is allowed */
+void http_reply_unref(struct http_reply *r); /* accepts NULL */
+/* Adds a header; `name` must be static. Long values are truncated, and headers beyond the limit are dropped. */
 void http_reply_header(struct http_reply *r, const char *name, const char *fmt, ...) PRINTF_LIKE(3, 4);
 
 /* ── waiting ── */
 
 enum http_topic {
     TOPIC_SERVICE, /* any change of this service or one of its instances */
-    TOPIC_CATALOG, /* a registration, a new description or an end, of any service */
-    TOPIC_ALL,     /* any change */
+    TOPIC_CATALOG, /* an instance of any service is registered, replaced or removed */
+    TOPIC_ALL,     /* any registry change */
 };
 
 struct http_wait {
     enum http_topic topic;
-    char service[SERVICE_NAME_MAX + 1]; /* folded (label_fold); TOPIC_SERVICE */
-    uint64_t until_ms;                  /* lease clock */
+    char service[SERVICE_NAME_MAX + 1]; /* for TOPIC_SERVICE; normalized with label_fold */
+    uint64_t until_ms;                  /* time at which the wait expires, on the lease clock */
 };
 
-/* ── streams: a body without an end, such as server-sent events ── */
+/* ── streams: incrementally generated bodies, such as server-sent events ── */
 
 enum http_pump {
-    HTTP_PUMP_CURRENT, /* all is written: again when stream->wait is over */
-    HTTP_PUMP_MORE,    /* the budget is used up: again when there is room */
+    HTTP_PUMP_CURRENT, /* up to date; call pump again when stream->wait ends */
+    HTTP_PUMP_MORE,    /* budget exhausted; call pump again when the output has been sent */
     HTTP_PUMP_END,     /* the response is complete */
 };
 
 struct http_server;
 
-/* The first member of whatever a handler makes for its stream. */
+/* A streaming handler embeds this as the first member of its stream state. */
 struct http_stream {
-    /* Writes about `budget` bytes. `is_over`: the wait ended by its time, without a change. */
+    /* Appends about `budget` bytes to `out`. `is_timed_out` is true if the wait expired without a change. */
     enum http_pump (*pump)(struct http_stream *s, const struct http_server *server, bool is_over, struct buf *out,
                            size_t budget);
     void (*free)(struct http_stream *s);
-    struct http_wait wait; /* what is waited for after HTTP_PUMP_CURRENT; pump may change it */
+    struct http_wait wait; /* the condition to wait for after HTTP_PUMP_IDLE; pump may update it */
 };
 
 /* ── server, call, route ── */
 
-/* What is known above this layer; each may be NULL. */
+/* Callbacks into the daemon. Each may be NULL. */
 struct http_app {
     void *arg;
-    metrics_collect_fn *collect;          /* for /metrics */
-    const char *(*is_unready)(void *arg); /* why the answers may be wrong; NULL: they are right */
+    metrics_collect_fn *collect;          /* writes the body of /metrics */
+    const char *(*is_unready)(void *arg); /* returns NULL if the server is ready */
 };
 
 #define HTTP_GUARDS_KEPT 64
 
-/* Services whose guard began or ended: that has no revision, because each node has guards of its own. */
+/* Ring of services that entered or left protection mode. The mode is node-local, so these events have no revision. */
 struct http_guards {
-    uint64_t n; /* since the start; the newest HTTP_GUARDS_KEPT are here, number i at i % HTTP_GUARDS_KEPT */
+    uint64_t n; /* total events since startup; event i is at index i % HTTP_PROTECTION_LOG_LEN */
     char services[HTTP_GUARDS_KEPT][SERVICE_NAME_MAX + 1];
 };
 
-/* With all below them; borrowed. */
+/* A borrowed list of domains. Each also matches its subdomains. */
 struct http_names {
     const struct dns_name *at;
     size_t n;
 };
 
-/* What all calls share; everything is borrowed but what is said to be owned. */
+/* State shared by all requests. Pointers are borrowed unless noted otherwise. */
 struct http_server {
-    const struct core_parts *parts;         /* registry, publisher, changes, health, store */
-    const struct registry_options *options; /* bounds of leases, sizes of descriptions */
-    const struct loop_time *time;           /* of this turn */
-    const struct http_tokens *tokens;       /* NULL: everybody may do everything */
-    struct http_names names[2];             /* of this server, beside `node`: its domains, and [http] names */
+    const struct core_parts *parts;         /* registry, publisher, change log, health scheduler and store */
+    const struct registry_options *options; /* limits on lease durations and instance spec sizes */
+    const struct loop_time *time;           /* time of the current event loop iteration */
+    const struct http_tokens *tokens;       /* NULL if access is unrestricted */
+    struct http_names names[2];             /* valid Host names besides `node`: DNS domains and [http] names */
     const char *version;
     const char *node;         /* the name of this server */
-    const char *node_address; /* "10.0.0.5": where it is */
-    struct rng rng;           /* jitter */
-    struct http_ids *ids;     /* this and the cache are owned by who made the server */
+    const char *node_address; /* this server's IP address, such as "10.0.0.5" */
+    struct rng rng;           /* for timeout jitter */
+    struct http_ids *ids;     /* the creator of this struct frees `ids` and `cache` */
     struct http_cache *cache;
-    uint64_t catalog_revision, end_revision; /* of the last change of TOPIC_CATALOG; of the last end of a service */
+    uint64_t catalog_revision, end_revision; /* last TOPIC_CATALOG change; last removal of a service */
     struct http_guards guards;
-    const struct notices *notices; /* for /v1/history */
-    struct answer_reader *reader;  /* of this thread, for questions that are asked over HTTP; NULL: there is none */
+    const struct notices *notices; /* alert events for /v1/history */
+    struct answer_reader *reader;  /* answers DNS queries for /v1/query on this thread; may be NULL */
     struct http_app app;
 };
 
-/* After each change of the registry. True: TOPIC_CATALOG has changed, too. */
+/* Call after every registry change. Returns true if the change also affects TOPIC_CATALOG. */
 bool http_server_changed(struct http_server *s, const struct effect *change);
 
 enum http_outcome { HTTP_REPLIED, HTTP_EVENT, HTTP_WAIT, HTTP_STREAM };
@@ -172,68 +174,70 @@ struct http_call {
     struct http_server *server;
     const struct http_request *request;
     const struct http_route *route;
-    const struct http_token *token;  /* whose rights hold; NULL: all rights */
-    const char *args[HTTP_ARGS_MAX]; /* what stands for :name in the path */
-    struct http_reply *reply;        /* HTTP_REPLIED, HTTP_STREAM: a reference. NULL: out of memory */
-    struct http_stream *stream;      /* HTTP_STREAM: owned */
-    struct event event;              /* HTTP_EVENT: all but `request`. http_event_release after core_event */
-    struct http_wait wait;           /* HTTP_WAIT */
-    unsigned step;                   /* answers that came */
-    const struct effect *answer;     /* to the event of the step before; valid during the run */
-    bool is_consul;                  /* of http_consul_routes: its replies have Consul's headers */
-    bool is_over;                    /* the wait ended by its time */
-    bool is_synced;                  /* ?consistent: what others committed before is known here */
-    void *state;                     /* of the handler, between runs */
+    const struct http_token *token;  /* the client's permissions; NULL if no token matched or none are configured */
+    const char *args[HTTP_ARGS_MAX]; /* values of the :name placeholders in the route's pattern */
+    struct http_reply *reply;        /* owned reference for HTTP_RESPONDED and HTTP_STREAM; NULL if out of memory */
+    struct http_stream *stream;      /* body generator for HTTP_STREAM; owned by the call */
+    /* For HTTP_EVENT. The caller sets its `request`, submits it with core_event, then calls http_event_release. */
+    struct event event;
+    struct http_wait wait;       /* the condition to wait for after HTTP_WAIT */
+    unsigned step;               /* number of event results received so far */
+    const struct effect *answer; /* result of the previous event; valid only while the handler runs */
+    bool is_consul;              /* the route is in http_consul_routes, so responses get Consul's headers */
+    bool is_over;                /* the wait expired without a change */
+    bool is_synced;              /* for ?consistent: this node has caught up with earlier cluster writes */
+    void *state;                 /* handler data that persists between runs */
     void (*free_state)(void *state);
 };
 
 enum http_right {
-    RIGHT_NONE,  /* everybody, also without a token */
-    RIGHT_ANY,   /* who may read or write anything */
-    RIGHT_READ,  /* to read the service that is the first argument of the path */
-    RIGHT_WRITE, /* to write it */
-    RIGHT_OWN,   /* the handler looks itself, by http_may, because the service is in the body or follows from an id */
+    RIGHT_NONE,  /* public; no token is needed */
+    RIGHT_ANY,   /* requires read or write permission for at least one service */
+    RIGHT_READ,  /* requires read permission for the service in the first path argument */
+    RIGHT_WRITE, /* requires write permission for the service in the first path argument */
+    RIGHT_OWN,   /* the handler calls http_is_allowed itself, because the path does not name the service */
 };
 
 struct http_route {
-    unsigned methods;    /* enum http_method, several */
-    const char *pattern; /* "/v1/health/service/:service" */
+    unsigned methods;    /* bit mask of enum http_method */
+    const char *pattern; /* for example "/v1/health/service/:service" */
     enum http_right right;
     enum http_outcome (*run)(struct http_call *call);
-    bool is_write;     /* though it takes GET, too */
-    bool can_wait;     /* a read that may wait for a change: takes index, wait, consistent and stale, too */
-    const char *query; /* names of its parameters, split at blanks; NULL: none */
-    const char *help;  /* one line */
+    bool is_write;     /* the route modifies state even though it accepts GET */
+    bool can_wait;     /* supports blocking queries, with the parameters index, wait, consistent and stale */
+    const char *query; /* space-separated names of the query parameters, or NULL */
+    const char *help;  /* one-line summary for the man page and OpenAPI */
 };
 
-/* Every table of routes; a path that fits a pattern without arguments fits no other. Each ends with a NULL pattern. The
- * last is NULL. */
+/* NULL-terminated list of route tables, each ending with a NULL pattern. A path that matches a literal pattern is not
+ * matched against patterns with placeholders. */
 extern const struct http_route *const http_routes[];
 
-/* Finds the route and looks at the token. True: http_call_run is next. False: call->reply says why not. */
+/* Routes and authorizes a request. Returns true if http_call_run may follow, or false with an error response. */
 bool http_call_begin(struct http_call *call, struct http_server *server, struct http_request *request) MUST_CHECK;
-/* One run of the handler. `answer`: to its event, or NULL. */
+/* Runs the handler once. `result` is the core's reply to the previous HTTP_EVENT, or NULL. */
 enum http_outcome http_call_run(struct http_call *call, const struct effect *answer, bool is_over);
-/* The server has other tokens now. False: the token lost its right, and call->reply says so, unless there is a
- * stream. */
+/* Checks the call against the current tokens, for example after a reload. If access is denied, returns false and sets a
+ * 403 response, unless the call is already streaming. */
 bool http_call_renew(struct http_call *call) MUST_CHECK;
+/* Releases the response, the stream and the handler's state. */
 void http_call_fini(struct http_call *call);
-void http_event_release(struct event *ev); /* what the event of HTTP_EVENT holds */
+void http_event_release(struct event *ev); /* drops the references that call->event holds */
 
 /* ── for handlers ── */
 
-/* Replies with a text, as Consul does with errors; returns HTTP_REPLIED. */
+/* Sets a plain-text response, which is Consul's format for errors. Returns HTTP_RESPONDED. */
 enum http_outcome http_fail(struct http_call *call, uint16_t status, const char *fmt, ...) PRINTF_LIKE(3, 4);
-/* Makes call->reply with that type, for the handler to fill its body. False: out of memory; return HTTP_REPLIED. */
+/* Creates an empty call->response. Returns false if out of memory; the handler must then return HTTP_RESPONDED. */
 bool http_reply_begin(struct http_call *call, uint16_t status, const char *type) MUST_CHECK;
-/* May this call read (or write) that service? */
+/* Returns true if the client has the given permission for the service. */
 bool http_may(const struct http_call *call, enum http_right right, const char *service);
-/* The value of a query parameter; "" if it has none, NULL if it is not there. */
+/* Returns the value of a query parameter: "" if it has no value, or NULL if it is absent. */
 const char *http_param(const struct http_call *call, const char *name);
-/* A blocking query: true if the handler must return HTTP_WAIT now, because nothing has changed since ?index.
- * `revision`: the last change of what is asked for. A bad index or wait was refused before the first run. */
+/* Implements a blocking query. Returns true if the handler must return HTTP_WAIT because `revision`, the last change of
+ * the requested data, is not newer than ?index. http_call_begin has already validated ?index and ?wait. */
 bool http_must_wait(struct http_call *call, enum http_topic topic, const char *service, uint64_t revision);
-/* Prepares call->wait; false: the wait is over. For handlers that know by themselves that nothing has changed. */
+/* Prepares call->wait for a handler that detects changes itself. Returns false if the wait has already timed out. */
 bool http_may_wait(struct http_call *call, enum http_topic topic, const char *service);
 
 #endif

@@ -1,4 +1,4 @@
-/* One walk over the registry, which keeps it right while services and instances come and go. */
+/* A list stream uses a registry cursor, which stays valid while services and instances are added and removed. */
 #include "http/list.h"
 
 #include <stdlib.h>
@@ -19,7 +19,7 @@ static void free_list(struct http_stream *s)
     free(l);
 }
 
-/* The next instance of the service at hand, or the next service. */
+/* Writes the next instance of the current service, or advances to the next service. */
 static void write_next(struct list_stream *l)
 {
     struct instance *i = l->kind->instance != NULL ? registry_walk_instance(&l->walk) : NULL;
@@ -37,7 +37,7 @@ static void write_next(struct list_stream *l)
         l->kind->service(l->call, &l->json, s);
 }
 
-#define STEPS_MAX 256 /* elements that are not wanted take time, too: a filter some 10 us for each */
+#define STEPS_MAX 256 /* elements per pump call; even those that a filter discards cost about 10 us each */
 
 static enum http_pump pump(struct http_stream *s, const struct http_server *server, bool is_over, struct buf *out,
                            size_t budget)

@@ -1,6 +1,5 @@
-/* Long lists, written by and by: a registry of a million instances must not keep the control thread from its other
- * work. The elements of a list may be of different moments; each was there at its beginning, or came since. Private to
- * http/. */
+/* Streams long JSON lists incrementally, so that a million instances do not block the control thread. A list is not a
+ * snapshot: each element existed when the list started or was added since. Private to http/. */
 #ifndef HTTP_LIST_H
 #define HTTP_LIST_H
 
@@ -9,15 +8,15 @@
 
 struct http_list_kind {
     char bracket; /* '[' or '{' */
-    /* Writes what one service, or one instance, has to say: nothing, an element, or several. One of the two is NULL. */
+    /* Callbacks that write zero or more elements for each service or for each instance. Set exactly one. */
     void (*service)(struct http_call *call, struct json *j, struct service *s);
     void (*instance)(struct http_call *call, struct json *j, struct instance *i);
-    void (*first)(struct http_call *call, struct json *j); /* before all of them; NULL: nothing */
-    void (*last)(struct json *j);                          /* behind them; likewise */
+    void (*first)(struct http_call *call, struct json *j); /* optional; called after the opening bracket */
+    void (*last)(struct json *j);                          /* optional; called before the closing bracket */
 };
 
-/* The head is in call->reply already. Returns HTTP_STREAM, or HTTP_REPLIED without memory. Services that the token may
- * not read are left out. */
+/* Streams a list as the body of call->response, which must exist. Omits services that the token may not read. Returns
+ * HTTP_STREAM, or HTTP_RESPONDED if out of memory. */
 enum http_outcome http_list(struct http_call *call, const struct http_list_kind *kind);
 
 #endif

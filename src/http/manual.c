@@ -1,4 +1,4 @@
-/* The list of paths in rollcall-http(7), from the tables of routes. */
+/* Generates the list of paths in rollcall-http(7) from the route tables. */
 #include "http/manual.h"
 
 #include <string.h>

@@ -1,10 +1,10 @@
-/* Documents from the tables of routes. */
+/* Generates documentation from the route tables. */
 #ifndef HTTP_MANUAL_H
 #define HTTP_MANUAL_H
 
 #include "base/buf.h"
 
-/* The list of paths in rollcall-http(7), as mdoc. */
+/* Appends the list of paths for rollcall-http(7), in mdoc format. */
 void http_write_man(struct buf *out);
 
 #endif

@@ -7,8 +7,8 @@
 struct config_http {
     struct config_listen listen[CONFIG_LIST_MAX], tls_listen[CONFIG_LIST_MAX];
     size_t n_listen, n_tls_listen;
-    char *tls_cert, *tls_key, *tls_client_ca; /* PEM files; NULL: none */
-    char *tokens;                             /* a file; NULL: access is unrestricted */
+    char *tls_cert, *tls_key, *tls_client_ca; /* paths of PEM files, or NULL if unset */
+    char *tokens;                             /* path of the token file, or NULL for unrestricted access */
     bool insecure;
     struct dns_name names[CONFIG_LIST_MAX]; /* host names that are accepted without a token */
     size_t n_names;

@@ -1,16 +1,15 @@
-/* A browser sends requests for any page that its user opens, also to 127.0.0.1 and into the network around it. It keeps
- * the replies to itself, but for a page that was opened by the very name that it asks; and whoever owns a name may
- * point it here after the page was loaded (DNS rebinding).
+/* Any web page can make a browser send requests to 127.0.0.1 or the local network. The same-origin policy hides the
+ * responses, unless the attacker points the page's host name at this server after it has loaded (DNS rebinding).
  *
- * So a change is refused that another site's page has sent, as far as the browser tells. And who has no token must ask
- * by a name that no stranger can have. A page can have no token, and no certificate for this server's TLS.
+ * The server therefore rejects writes that the browser marks as cross-site. A request without a token or TLS must also
+ * use a Host that an attacker cannot own. A malicious page has neither a token nor a matching TLS certificate.
  *
- * What can go wrong: a name of this server that it does not know. Then it says what to configure. */
+ * If a legitimate name of the server is not configured, the error message names the option to set. */
 #include "http/origin.h"
 
 #include <strings.h>
 
-/* `name` without a final dot. */
+/* Returns true for the node name or a name in a configured domain. `text` has no trailing dot. */
 static bool is_ours(const struct http_server *s, const char *text)
 {
     struct dns_name name, one;
@@ -31,7 +30,7 @@ static bool is_ours(const struct http_server *s, const char *text)
     return false;
 }
 
-/* May somebody else own it? "10.0.0.5:8500", "[::1]" and "localhost" have no owner. */
+/* Returns true if an attacker could own the host name. IP addresses and single labels such as "localhost" are safe. */
 static bool is_strangers(const struct http_server *s, const char *host)
 {
     char name[DNS_NAME_MAX + 1];
@@ -50,11 +49,11 @@ static bool is_strangers(const struct http_server *s, const char *host)
 static bool has_token(const struct http_call *call)
 {
     const char *token = call->request->token;
-    return call->token != NULL && token != NULL && token[0] != '\0'; /* an empty one is that of everybody */
+    return call->token != NULL && token != NULL && token[0] != '\0'; /* an empty string selects the anonymous token */
 }
 
-/* Why a browser may not send this change; NULL: it may. Only old clients change something by GET, and a page can make a
- * browser send that to anybody without a word of where it comes from. */
+/* Returns the reason for rejecting a browser's write, or NULL if allowed. Browsers may never write with GET: only
+ * legacy clients need that, and a page can send a GET anywhere without revealing its origin. */
 static const char *refusal_of_change(const struct http_call *call)
 {
     const struct http_request *r = call->request;
@@ -65,7 +64,8 @@ static const char *refusal_of_change(const struct http_call *call)
     if (has_token(call) || r->origin == NULL)
         return NULL;
     bool is_unknown = strncmp(r->origin, "http://", 7) == 0 ? is_strangers(call->server, r->origin + 7)
-                                                            : strcmp(r->origin, "null") == 0; /* it hides its name */
+                                                            /* the page hides its origin */
+                                                            : strcmp(r->origin, "null") == 0;
     return is_unknown ? "a write from a browser requires a token, TLS, or a URL whose host is an IP address or is "
                         "listed in [http] allowed_hosts"
                       : NULL;

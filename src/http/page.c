@@ -1,5 +1,5 @@
-/* The web page at "/" and its files. It asks nobody else for anything: its policy forbids that to the browser, so names
- * and check outputs, which come from the network, can load and run nothing. */
+/* Serves the web page and its embedded files. The Content-Security-Policy allows only resources from this server, so
+ * untrusted names and check output cannot load or run anything. */
 #include <string.h>
 
 #include "base/embed.h"

@@ -1,7 +1,7 @@
-/* From a request to its handler: route, token, and what all blocking queries have in common.
+/* Routing, authorization and the common part of blocking queries.
  *
- * What can go wrong, each with Consul's status and words: no such path (404), another method (405, with those that
- * there are), a token that nobody has or that lacks the right (403), a bad index or wait (400). */
+ * Errors use Consul's status codes and messages: 404 for an unknown path, 405 with an Allow header for an unsupported
+ * method, 403 for an unknown or insufficient token, and 400 for an invalid ?index or ?wait. */
 #include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -16,12 +16,12 @@
 
 #define WAIT_DEFAULT_MS (5 * 60 * 1000)
 #define WAIT_MAX_MS     (10 * 60 * 1000)
-#define JITTER_PART     16 /* a wait is longer by up to this part of it, so that many do not end together */
+#define JITTER_PART     16 /* extends each wait by up to 1/16, so that waits do not expire together */
 
 const struct http_route *const http_routes[] = {http_consul_routes, http_own_routes, http_page_routes,
                                                 http_openapi_routes, NULL};
 
-/* ── replies ── */
+/* ── responses ── */
 
 static struct http_reply *reply_new(uint16_t status, const char *type)
 {
@@ -69,7 +69,7 @@ bool http_reply_begin(struct http_call *call, uint16_t status, const char *type)
 {
     http_reply_unref(call->reply);
     call->reply = reply_new(status, type);
-    if (call->reply != NULL && call->is_consul) { /* its errors, too */
+    if (call->reply != NULL && call->is_consul) { /* Consul sends these headers even with errors */
         http_reply_header(call->reply, "Vary", "Accept-Encoding");
         http_reply_header(call->reply, "X-Consul-Default-Acl-Policy", "%s",
                           call->server->tokens != NULL ? "deny" : "allow");
@@ -107,7 +107,7 @@ const char *http_param(const struct http_call *call, const char *name)
     return NULL;
 }
 
-/* 0: there is none. */
+/* Parses ?index, which defaults to 0. Returns false if it is invalid. */
 static bool read_index(const struct http_call *call, uint64_t *out)
 {
     const char *text = http_param(call, "index");
@@ -158,7 +158,7 @@ bool http_must_wait(struct http_call *call, enum http_topic topic, const char *s
            http_may_wait(call, topic, service);
 }
 
-/* ── rights ── */
+/* ── authorization ── */
 
 bool http_may(const struct http_call *call, enum http_right right, const char *service)
 {
@@ -167,7 +167,7 @@ bool http_may(const struct http_call *call, enum http_right right, const char *s
     return call->token != NULL && http_token_may(call->token, right, service);
 }
 
-/* Finds the token anew. Returns why the route is not for it, NULL if it is. */
+/* Looks up the request's token and sets call->token. Returns the reason for denying access, or NULL if allowed. */
 static const char *refusal(struct http_call *call)
 {
     const struct http_tokens *tokens = call->server->tokens;
@@ -190,7 +190,7 @@ bool http_call_renew(struct http_call *call)
     return why == NULL;
 }
 
-/* ── the route ── */
+/* ── routing ── */
 
 static void append_method(char *out, size_t room, unsigned methods, unsigned method, const char *name)
 {
@@ -199,7 +199,7 @@ static void append_method(char *out, size_t room, unsigned methods, unsigned met
         (void)snprintf(out + len, room - len, "%s%s", len > 0 ? "," : "", name);
 }
 
-/* The path is there, but not for this method. */
+/* Responds with the allowed methods when the path exists but does not support the request's method. */
 static void refuse_method(struct http_call *call, unsigned methods)
 {
     char allow[64] = "";
@@ -216,8 +216,8 @@ static void refuse_method(struct http_call *call, unsigned methods)
         http_reply_header(call->reply, "Allow", "%s", allow);
 }
 
-/* Consul's words. A key of its store that nobody has is empty there: scripts take what `curl -s` prints for the
- * value. */
+/* Responds with 404, as Consul does. For /v1/kv/ the body is empty, because scripts treat the output of `curl -s` as
+ * the key's value. */
 static void refuse_path(struct http_call *call)
 {
     const char *path = call->request->target.path;
@@ -232,7 +232,7 @@ static void refuse_path(struct http_call *call)
 static bool find_route(struct http_call *call)
 {
     unsigned methods = 0;
-    bool is_literal = false; /* the path fits a pattern without arguments, and thus no other */
+    bool is_literal = false; /* a literal pattern has matched, so skip patterns with placeholders */
     for (const struct http_route *const *table = http_routes; *table != NULL; table++) {
         for (const struct http_route *r = *table; r->pattern != NULL; r++) {
             if (!http_target_fits(&call->request->target, r->pattern) ||
@@ -284,7 +284,7 @@ bool http_call_begin(struct http_call *call, struct http_server *server, struct 
     return true;
 }
 
-/* ?consistent: what others committed before has to be known here first. */
+/* With ?consistent, this node must first catch up with the writes that other nodes have committed. */
 static bool must_sync(const struct http_call *call)
 {
     return call->route->can_wait && !call->is_synced && http_param(call, "consistent") != NULL;

@@ -1,4 +1,4 @@
-/* The tables of routes. A new one is named here and in http_routes (route.c). */
+/* The route tables. Declare a new table here and add it to http_routes in route.c. */
 #ifndef HTTP_ROUTES_H
 #define HTTP_ROUTES_H
 

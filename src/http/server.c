@@ -1,10 +1,10 @@
-/* What all calls share, kept current while the registry changes. */
+/* Updates the shared state in struct http_server when the registry changes. */
 #include <string.h>
 
 #include "http/consul/ids.h"
 #include "http/http.h"
 
-/* A copy of another node's registry comes in no order, and an index never goes back. */
+/* A cluster resync delivers revisions out of order, but an index must never decrease. */
 static void raise_to(uint64_t *index, uint64_t revision)
 {
     *index = revision > *index ? revision : *index;

@@ -1,15 +1,14 @@
-/* Targets come from the network. They are split first and decoded then, so that an encoded '&' or '/' is part of a
- * value.
+/* Request targets are untrusted. They are split before they are decoded, so an encoded '&' or '/' is part of a value.
  *
- * What can go wrong: a % without two hexadecimal digits, %00 (values are C strings from here on), more parameters than
- * any client sends. */
+ * The parser rejects a '%' without two hex digits, %00 (because values are C strings), and more than HTTP_PARAMS_MAX
+ * parameters. */
 #include "http/target.h"
 
 #include <string.h>
 
 #include "base/ascii.h"
 
-/* In place: the result is never longer. In a query '+' is a blank. */
+/* Percent-decodes a string in place. In a query string, '+' means a space. */
 static int decode(char *text, bool is_query)
 {
     char *to = text;
@@ -66,7 +65,7 @@ const char *http_pattern_arg(const char *pattern)
     return at != NULL ? at + 1 : NULL;
 }
 
-/* Goes through path and pattern; keeps the beginnings of arguments where `args` is given. */
+/* Matches a path against a pattern. If `args` is not NULL, it receives the start of each argument. */
 static bool walk(char *path, const char *pattern, char *args[HTTP_ARGS_MAX])
 {
     const char *arg = http_pattern_arg(pattern);
@@ -100,7 +99,7 @@ int http_target_args(struct http_target *t, const char *pattern, const char *arg
     (void)walk(t->path, pattern, found);
     for (size_t i = 0; i < HTTP_ARGS_MAX && found[i] != NULL; i++) {
         bool is_last = i + 1 == HTTP_ARGS_MAX || found[i + 1] == NULL;
-        if (!is_last || strchr(strrchr(pattern, ':'), '/') != NULL) /* something stands behind it */
+        if (!is_last || strchr(strrchr(pattern, ':'), '/') != NULL) /* more path segments follow */
             found[i][strcspn(found[i], "/")] = '\0';
         if (decode(found[i], false) != 0)
             return ERR_BADARG;

@@ -1,5 +1,4 @@
-/* The target of a request (RFC 9112 section 3.2), taken apart in place: a path and the parameters of its query,
- * decoded. */
+/* Splits a request target (RFC 9112 section 3.2) in place into a path and decoded query parameters. */
 #ifndef HTTP_TARGET_H
 #define HTTP_TARGET_H
 
@@ -9,30 +8,30 @@
 #include "base/err.h"
 
 #define HTTP_PARAMS_MAX 16
-#define HTTP_ARGS_MAX   2 /* of a route */
+#define HTTP_ARGS_MAX   2 /* placeholders per route pattern */
 
 struct http_param {
-    const char *name, *value; /* value: "" if there is none */
+    const char *name, *value; /* `value` is "" for a parameter without '=' */
 };
 
 struct http_target {
-    char *path; /* begins with '/'; as it came, because %2F parts nothing */
+    char *path; /* starts with '/'; still percent-encoded, because %2F is not a separator */
     struct http_param params[HTTP_PARAMS_MAX];
     size_t n_params;
 };
 
-/* Changes `text`, into which the result points. ERR_BADARG: not a path, a bad %, a NUL. ERR_LIMIT: too many
- * parameters. */
+/* Parses `text` in place; the result points into it. Returns 0, ERR_LIMIT for too many parameters, or ERR_BADARG for a
+ * missing leading '/', an invalid percent escape or %00. */
 int http_target_parse(char *text, struct http_target *out) MUST_CHECK;
 
-/* The first argument of a pattern (":service"); NULL: it has none. A colon elsewhere than behind
- * a slash is one of the path. */
+/* Returns the first placeholder in a pattern, such as ":service", or NULL. A colon is literal unless it follows a
+ * slash. */
 const char *http_pattern_arg(const char *pattern);
 
-/* Does the path fit the pattern of a route, as "/v1/health/service/:service"? An argument at the end takes all that is
- * left, slashes, too. Changes nothing. */
+/* Returns true if the path matches a route pattern such as "/v1/health/service/:service". A final placeholder matches
+ * the rest of the path, including slashes. */
 bool http_target_fits(const struct http_target *t, const char *pattern);
-/* The arguments of a path that fits, decoded in place: the path is used up. ERR_BADARG: a bad %, a NUL. */
+/* Decodes the arguments of a matching path in place, clobbering it. Returns 0, or ERR_BADARG for an invalid escape. */
 int http_target_args(struct http_target *t, const char *pattern, const char *args[HTTP_ARGS_MAX]) MUST_CHECK;
 
 #endif

@@ -1,5 +1,4 @@
-/* The file is read once at start and at each reload; a request then compares its token with each. Servers have a few
- * tokens, not thousands. */
+/* The token file is parsed at startup and on reload. Lookup is a linear search, because servers have few tokens. */
 #include "http/tokens.h"
 
 #include <stdlib.h>
@@ -8,12 +7,12 @@
 #define WORDS_MAX 4
 
 struct pattern {
-    char text[SERVICE_NAME_MAX + 1]; /* folded, without its '*' */
+    char text[SERVICE_NAME_MAX + 1]; /* normalized with label_fold, without the trailing '*' */
     bool is_prefix, can_write;
 };
 
 struct http_token {
-    char name[64], secret[HTTP_TOKEN_MAX + 1]; /* secret "": of requests without a token */
+    char name[64], secret[HTTP_TOKEN_MAX + 1]; /* `secret` is "" for the anonymous token */
     struct pattern *patterns;
     size_t n;
 };
@@ -40,7 +39,7 @@ static int nomem(const struct token_position *p)
     return err_set(p->err, ERR_NOMEM, "%s", err_meaning(ERR_NOMEM));
 }
 
-/* ── one line ── */
+/* ── parsing a line ── */
 
 static int add_pattern(const struct token_position *p, struct http_token *t, char *word, bool can_write)
 {
@@ -124,7 +123,7 @@ static int add_line(const struct token_position *p, struct http_tokens *all, cha
     return rc;
 }
 
-/* ── the file ── */
+/* ── parsing the file ── */
 
 int http_tokens_parse(const char *text, size_t len, const char *label, struct http_tokens **out, struct err *e)
 {
@@ -169,7 +168,7 @@ void http_tokens_free(struct http_tokens *t)
 
 /* ── requests ── */
 
-/* Looks at every byte, so that the time does not tell how many were right. */
+/* Compares in constant time, so that timing does not reveal how many bytes matched. */
 static bool is_same(const char *secret, const char *given, size_t len)
 {
     unsigned char differ = 0;

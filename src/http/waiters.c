@@ -1,5 +1,5 @@
-/* Waiters of a service are a list of their own, found by the service's name: the service need not exist yet. A change
- * moves the whole list in one step, however many wait. */
+/* Waiters are grouped by service name, so the service need not exist yet. A change moves a whole group to the `woken`
+ * list in O(1). */
 #include "http/waiters.h"
 
 #include <stdlib.h>
@@ -11,7 +11,7 @@
 struct http_group {
     struct map_node node;
     struct list waiters;
-    size_t n; /* that name it, woken ones too */
+    size_t n; /* waiters that reference this group, including woken ones */
     char name[SERVICE_NAME_MAX + 1];
 };
 

@@ -1,10 +1,10 @@
-/* Who waits for a change: blocking queries and streams. While nothing changes they cost nothing; a change of one
- * service wakes nobody who waits for another.
+/* Tracks blocking queries and streams that wait for a registry change. Idle waiters use no CPU time, and a change to
+ * one service does not wake the waiters of another.
  *
- *     http_waiters_add ──► http_waiters_changed ──► http_waiters_next, one by one, when there is time
- *                      └─► its time is over    ──┘
+ *     http_waiters_add ──► http_waiters_changed ──► http_waiters_next, one at a time
+ *                      └─► timeout              ──┘
  *
- * A waiter lies in its owner's memory. Control thread only. */
+ * The caller embeds each waiter in its own struct. Control thread only. */
 #ifndef HTTP_WAITERS_H
 #define HTTP_WAITERS_H
 
@@ -14,30 +14,31 @@
 #include "http/http.h"
 
 struct http_waiter {
-    struct list link;         /* in a group, or in `woken` */
-    struct wheel_entry timer; /* armed while it waits */
-    struct http_group *group; /* of its service; NULL: none */
-    bool is_over;             /* woken by its time */
+    struct list link;         /* in the list of its topic, or in `woken` */
+    struct wheel_entry timer; /* timeout of the wait */
+    struct http_group *group; /* the service's waiter group for TOPIC_SERVICE, otherwise NULL */
+    bool is_over;             /* woken by the timeout rather than by a change */
 };
 
 struct http_waiters {
-    struct map groups; /* a group for each service that somebody waits for */
+    struct map groups; /* one http_group for each service that has waiters */
     struct list catalog, all, woken;
     struct wheel wheel;
     uint64_t key;
-    size_t n; /* that wait, not yet woken */
+    size_t n; /* waiters that have been added and not yet removed */
 };
 
-int http_waiters_init(struct http_waiters *w, uint64_t key, uint64_t now_ms) MUST_CHECK; /* ERR_NOMEM */
-void http_waiters_fini(struct http_waiters *w); /* all waiters were removed before */
+/* `key` is a random hash seed, and all times are on the lease clock. Returns 0 or ERR_NOMEM. */
+int http_waiters_init(struct http_waiters *w, uint64_t key, uint64_t now_ms) MUST_CHECK;
+void http_waiters_fini(struct http_waiters *w); /* all waiters must have been removed */
 void http_waiter_init(struct http_waiter *one);
-/* ERR_NOMEM. */
+/* Starts or restarts a wait. The waiter must have been set up by http_waiter_init. Returns 0 or ERR_NOMEM. */
 int http_waiters_add(struct http_waiters *w, struct http_waiter *one, const struct http_wait *wait) MUST_CHECK;
-void http_waiters_remove(struct http_waiters *w, struct http_waiter *one); /* harmless if it does not wait */
-/* Of a service; `is_catalog`: also one of TOPIC_CATALOG. */
+void http_waiters_remove(struct http_waiters *w, struct http_waiter *one); /* no-op if it is not waiting */
+/* Wakes the waiters of a service (normalized name) and of TOPIC_ALL, plus those of TOPIC_CATALOG if is_catalog. */
 void http_waiters_changed(struct http_waiters *w, const char *folded, bool is_catalog);
-/* One that was woken, or whose time is over at now_ms; NULL: none. It does not wait any more. */
+/* Removes and returns a waiter that was woken or has timed out. Returns NULL if there is none. */
 struct http_waiter *http_waiters_next(struct http_waiters *w, uint64_t now_ms);
-uint64_t http_waiters_next_ms(const struct http_waiters *w); /* when to call that; UINT64_MAX: nobody is due */
+uint64_t http_waiters_next_ms(const struct http_waiters *w); /* when the next waiter is due, or UINT64_MAX */
 
 #endif

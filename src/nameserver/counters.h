@@ -1,4 +1,4 @@
-/* What one worker thread counts, on cache lines of its own. */
+/* The UDP and TCP counters of one worker thread, which keeps them on separate cache lines. */
 #ifndef NAMESERVER_COUNTERS_H
 #define NAMESERVER_COUNTERS_H
 
@@ -10,7 +10,7 @@ struct io_counters {
     _Atomic uint64_t udp_parked, udp_parked_dropped;
     _Atomic uint64_t tcp_accepted, tcp_queries, tcp_parked, tcp_closed_idle, tcp_closed_for_new;
     _Atomic uint64_t tcp_limited, tcp_malformed, tcp_accept_errors;
-    _Atomic uint64_t tcp_open; /* connections open now */
+    _Atomic uint64_t tcp_open; /* Gauge of currently open connections. */
 };
 
 #endif

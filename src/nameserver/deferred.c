@@ -1,11 +1,11 @@
-/* A ring of bytes: queries are parked in the order of what they want, and that is served in order, so whoever is first
- * is ready first. Each is in one piece; where it does not fit behind the others it goes to the beginning:
+/* A FIFO in a byte ring. Build requests complete in order, so the oldest query is always ready first. Each entry is
+ * contiguous; one that does not fit at the end of the buffer goes to the start:
  *
  *     not wrapped   [      | first ... end |          ]
  *     wrapped       [ ... end |      | first ... wrap |   ]
  *
- * A query whose name is cold again when it is asked again (it went and came back meanwhile) goes to the end, a few
- * times, before it gets SERVFAIL. */
+ * If a retry misses the cache again (the name was removed and recreated meanwhile), the query is requeued. After
+ * ANSWER_RETRIES_MAX retries it gets SERVFAIL. */
 #include "config.h" /* _GNU_SOURCE */
 
 #include "nameserver/deferred.h"
@@ -21,11 +21,11 @@
 
 struct parked_query {
     int fd;
-    uint32_t wanted; /* its number */
-    uint16_t size;   /* of all this in the ring */
-    uint16_t len;    /* of the query */
+    uint32_t wanted; /* Sequence number of the build request that this query waits for. */
+    uint16_t size;   /* Size of the whole ring entry in bytes. */
+    uint16_t len;    /* Length of the query in bytes. */
     uint8_t round, control_len, peer_len, for_outside;
-    _Alignas(struct cmsghdr) uint8_t data[]; /* control data, peer, query */
+    _Alignas(struct cmsghdr) uint8_t data[]; /* Socket control data, then the peer address, then the query. */
 };
 
 struct parked {
@@ -66,9 +66,9 @@ void parked_free(struct parked *p)
     free(p);
 }
 
-/* ── the ring ── */
+/* ── ring buffer ── */
 
-/* NULL: no room. */
+/* Reserves an entry of `size` bytes. Returns NULL if the ring is full. */
 static struct parked_query *ring_push(struct parked *p, uint16_t size)
 {
     if (!p->is_wrapped && size > PARKED_BYTES - p->end && size <= p->first) {
@@ -99,12 +99,12 @@ static void ring_pop(struct parked *p)
         p->is_wrapped = false;
     }
     if (p->n == 0)
-        p->first = p->end = 0; /* so that the end of the ring is memory for bursts only */
+        p->first = p->end = 0; /* Rewind, so that the later pages of the ring are touched only in bursts. */
 }
 
 /* ── queries ── */
 
-/* Parks what was found cold, if it is wanted and there is room. */
+/* Queues a query after a cache miss. Drops it if either the build queue or this ring was full. */
 static void park(struct parked *p, int fd, const struct msghdr *h, const struct answer_item *item, uint8_t round)
 {
     must(h->msg_controllen <= PKTINFO_CONTROL_MAX && item->again <= ANSWER_AGAIN_MAX);
@@ -155,9 +155,9 @@ static void ask_again(struct parked *p, struct parked_query *q)
     if (item.outside > 0)
         forwarder_ask(p->forwarder, q->fd, &h, &item, rq.now_ms);
     if (item.len == 0)
-        return; /* the forwarder answers */
+        return; /* The forwarder sends the response later. */
     iov.iov_len = item.len;
-    bool is_sent = sendmsg(q->fd, &h, MSG_DONTWAIT) >= 0; /* else the client asks again */
+    bool is_sent = sendmsg(q->fd, &h, MSG_DONTWAIT) >= 0; /* On failure the client retries. */
     counter_add(is_sent ? &p->counters->udp_answered : &p->counters->udp_send_errors, 1);
 }
 

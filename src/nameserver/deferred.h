@@ -1,5 +1,5 @@
-/* Queries over UDP whose answers are being built: they wait here, in memory that was taken at the start, and are asked
- * again when the control thread has served what they want. One for each worker. */
+/* A worker's queue of UDP queries that wait for a response template to be built. The queries are stored in preallocated
+ * memory and retried when the control thread has completed their build requests. */
 #ifndef NAMESERVER_DEFERRED_H
 #define NAMESERVER_DEFERRED_H
 
@@ -10,21 +10,22 @@
 #include "forward/io/transport.h"
 #include "nameserver/counters.h"
 
-/* Of queries and whom to tell, from 100 bytes for each to 400. What does not fit is dropped: the client asks again. */
+/* Queue size. A query and its addresses take 100 to 400 bytes. On overflow it is dropped and the client retries. */
 #define PARKED_BYTES (1U << 20)
-#define PARKED_RUN   128 /* answered in one go at most, half a millisecond: others want their turn */
+#define PARKED_RUN   128 /* Maximum queries per deferred_run (about 0.5 ms), so that other work is not starved. */
 
 struct parked;
 
-/* ERR_NOMEM. All are borrowed. `forwarder`: for names that turn out to be outside of the domains. */
+/* Creates a queue that borrows all arguments, or returns ERR_NOMEM. `forwarder` takes out-of-zone retries. */
 int parked_new(struct answer_reader *reader, struct io_counters *counters, const struct cookies *cookies,
                struct forwarder *forwarder, struct parked **out) MUST_CHECK;
-void parked_free(struct parked *p); /* NULL is allowed */
-/* Keeps the query of a slot for which `item` came back with `again`; its answer will leave by `fd` to the peer of `h`,
- * from where its control data says. */
+void parked_free(struct parked *p); /* Accepts NULL. */
+/* Copies a query for which answer_batch set item->deferred_len. The response will be sent on `fd` to the peer in `h`,
+ * from the source address in its control data. */
 void parked_add(struct parked *p, int fd, const struct msghdr *h, const struct answer_item *item);
-/* Asks again what was served. True: there is more of it. */
+/* Retries the queries whose builds have completed. Returns true if more are ready than one call handles. */
 bool parked_run(struct parked *p);
+/* Returns true if no query is waiting. */
 bool parked_is_empty(const struct parked *p);
 
 #endif

@@ -14,7 +14,7 @@
 #include "sys/secret.h"
 
 #define RRL_REVIEW_S            2.0
-#define SECRET_ROTATION_S       86400.0 /* RFC 7873 section 7.1 */
+#define SECRET_ROTATION_S       86400.0 /* The cookie secret is replaced daily (RFC 7873 section 7.1). */
 #define STALL_WARN_MS           1000
 #define COOKIE_SECRETS_FILE_MAX 4096
 
@@ -27,8 +27,9 @@ static void fill_options(const struct nameserver *n, struct worker_options *out)
     acl_init(&out->acl);
     out->acl.is_for_all = c->dns.n_allow == 0;
     for (size_t i = 0; i < c->dns.n_allow; i++)
-        must(acl_add(&out->acl, &c->dns.allow[i])); /* an ACL holds more networks than an option */
-    memcpy(&out->forward, &n->env->forwarding->options, sizeof(out->forward)); /* with its padding, for memcmp */
+        must(acl_add(&out->acl, &c->dns.allow[i])); /* An ACL has room for more networks than the option allows. */
+    /* memcpy also copies the padding, because these options are compared with memcmp. */
+    memcpy(&out->forward, &n->env->forwarding->options, sizeof(out->forward));
     out->outside = n->env->forwarding->outside;
     out->rate = c->dns.rate_limit;
     forwarding_clients(&c->dns.rate_limit_except, &out->unlimited);

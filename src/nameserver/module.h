@@ -11,13 +11,13 @@ struct nameserver {
     struct worker **workers;
     unsigned n_workers;
 
-    /* Private. */
+    /* The remaining members are private to module.c. */
     struct module_env *env;
     struct ev_timer rrl_review, secret_rotation;
-    struct limited_networks limited;     /* written by the workers */
-    struct cookie_secrets generated;     /* used without [dns] cookie_secret_file */
-    const struct cookie_secrets *loaded; /* from that file, or NULL */
-    uint64_t stalled_since_ms;           /* start of the publishing stall that was logged, or 0 */
+    struct limited_networks limited;     /* Networks that are being rate limited. Written by the workers. */
+    struct cookie_secrets generated;     /* Random secrets, used if [dns] cookie_secret_file is not set. */
+    const struct cookie_secrets *loaded; /* Secrets from [dns] cookie_secret_file, or NULL. */
+    uint64_t stalled_since_ms;           /* Start of the publishing stall that was logged, or 0. */
 };
 
 #endif

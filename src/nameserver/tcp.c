@@ -1,10 +1,9 @@
-/* Who may connect, and for how long. Listeners accept; a connection waits in a list ordered by its last activity, whose
- * head is closed when it has been idle for too long, or earlier when there is no room for a newcomer: strangers that
- * hold connections open push out each other, not the client that wants to ask now.
+/* Accepts TCP connections and enforces their limits. Connections are listed in order of last activity. The oldest is
+ * closed at its idle timeout, or earlier to admit a new one, so clients that hold connections open displace each other
+ * rather than active clients.
  *
- * What can go wrong: too many connections of one address (the new one is closed), too many in all, or no more
- * descriptors (the one idle longest is closed and accepting is tried again; if nothing is left to close, accepting
- * pauses for PAUSE_S). */
+ * A new connection over the per-address limit is closed. When file descriptors run out, the oldest connection is closed
+ * and accept is retried; if there is none to close, accepting pauses for PAUSE_S. */
 #include "config.h" /* _GNU_SOURCE */
 
 #include "nameserver/tcp.h"
@@ -22,10 +21,10 @@
 #include "base/must.h"
 #include "nameserver/tcp_private.h"
 
-#define ACCEPT_TURN    64 /* accepted from one listener before other sockets have their turn */
+#define ACCEPT_TURN    64 /* Maximum accepts per listener and event loop iteration. */
 #define PAUSE_S        0.1
-#define FINISH_IDLE_MS 1000 /* who has connected a moment ago is about to ask */
-/* Of the kernel, which takes twice as much; by itself it would give megabytes to who asks and does not read. */
+#define FINISH_IDLE_MS 1000 /* Idle timeout during shutdown; lets a newly connected client send its query. */
+/* Socket buffer sizes, which the kernel doubles. Autotuning would give megabytes to a client that does not read. */
 #define RECEIVE_BUFFER (64 * 1024)
 #define SEND_BUFFER    (128 * 1024)
 
@@ -39,7 +38,7 @@ static void address_of(const struct sockaddr_storage *peer, struct config_networ
     memcpy(out->address, client.address, client.len);
 }
 
-/* The entry of who has the address, made if need be; NULL without memory. */
+/* Finds or creates the entry for a client's IPv4 address or IPv6 /64. Returns NULL if out of memory. */
 static struct tcp_client *client_get(struct tcp *t, const struct config_network *address)
 {
     struct config_network who = *address;
@@ -91,7 +90,7 @@ static void on_idle(struct ev_loop *loop, struct ev_timer *timer, int events)
         if (oldest->active_ms + t->o.idle_ms > now)
             break;
         if (tcp_conn_is_owed(oldest)) {
-            tcp_conn_touch(oldest); /* it is not idle: we are late */
+            tcp_conn_touch(oldest); /* Not idle: the client is waiting for a response. */
             continue;
         }
         counter_add(&t->parts.counters->tcp_closed_idle, 1);
@@ -107,7 +106,7 @@ void tcp_conn_touch(struct tcp_conn *c)
     list_push(&c->tcp->idle, &c->link);
 }
 
-/* False if there is no connection that could make room. */
+/* Closes the longest idle connection. Returns false if there is none. */
 static bool close_oldest(struct tcp *t)
 {
     if (list_is_empty(&t->idle))
@@ -117,7 +116,7 @@ static bool close_oldest(struct tcp *t)
     return true;
 }
 
-/* ── accepting ── */
+/* ── accepting connections ── */
 
 static void conn_new(struct tcp *t, int fd, const struct sockaddr_storage *peer)
 {
@@ -132,7 +131,7 @@ static void conn_new(struct tcp *t, int fd, const struct sockaddr_storage *peer)
         return;
     }
     if (t->n_conns >= t->o.clients) {
-        client->n++; /* holds its entry while the oldest, perhaps of the same client, goes */
+        client->n++; /* Pin the entry, because the closed connection may belong to the same client. */
         (void)close_oldest(t);
         client->n--;
     }
@@ -203,11 +202,11 @@ static void on_acceptable(struct ev_loop *loop, struct ev_io *io, int events)
                 pause_accepting(t);
                 return;
             }
-        } /* else an error of that one connection: the next may be good */
+        } /* Other errors affect only one connection, so keep accepting. */
     }
 }
 
-/* ── life ── */
+/* ── lifecycle ── */
 
 int tcp_new(const struct tcp_parts *parts, const struct tcp_options *o, uint64_t key, struct tcp **out)
 {
@@ -233,7 +232,7 @@ int tcp_listen(struct tcp *t, int fd)
     struct tcp_listener *l = calloc(1, sizeof(*l));
     if (l == NULL)
         return ERR_NOMEM;
-    /* Its connections have the same. */
+    /* Accepted connections inherit these buffer sizes. */
     (void)setsockopt(fd, SOL_SOCKET, SO_RCVBUF, &(int){RECEIVE_BUFFER}, sizeof(int));
     (void)setsockopt(fd, SOL_SOCKET, SO_SNDBUF, &(int){SEND_BUFFER}, sizeof(int));
     l->tcp = t;

@@ -1,9 +1,9 @@
-/* DNS over TCP of one worker, RFC 7766: its listeners and connections.
+/* One worker's DNS over TCP listeners and connections (RFC 7766). Not thread-safe.
  *
- * Bounds: `clients` connections at most (the one that is idle longest makes room for a new one), `clients_per_address`
- * of one client address, or /64 of IPv6 (one more is refused), `idle_ms` without a whole query or progress in taking
- * answers. A connection costs about 250 bytes while it is idle. One that asks and does not read holds about 30 KB, and
- * 400 KB of the kernel's; with the longest queries and answers at most TCP_INPUT_MAX + TCP_OUTPUT_MAX. */
+ * At the limit of `clients` connections, the longest idle one is closed to admit a new one. Connections beyond
+ * `clients_per_address` from one IPv4 address or IPv6 /64 are rejected. A connection times out after `idle_ms` without
+ * a complete query or progress in sending. An idle connection takes about 250 bytes. A client that does not read its
+ * responses holds about 30 KB (at most TCP_INPUT_MAX + TCP_OUTPUT_MAX), plus 400 KB in the kernel. */
 #ifndef NAMESERVER_TCP_H
 #define NAMESERVER_TCP_H
 
@@ -23,7 +23,7 @@ struct tcp_options {
     uint32_t clients, clients_per_address;
 };
 
-struct tcp_parts { /* the worker's, borrowed */
+struct tcp_parts { /* All members are borrowed from the worker. */
     struct ev_loop *loop;
     struct answer_reader *reader;
     const struct acl *acl;
@@ -33,19 +33,19 @@ struct tcp_parts { /* the worker's, borrowed */
     const struct cookies *cookies;
 };
 
-/* `key` for hashing client addresses: random per process. */
+/* Creates the TCP server. `key` is a random per-process key for hashing client addresses. Returns 0 or ERR_NOMEM. */
 int tcp_new(const struct tcp_parts *parts, const struct tcp_options *o, uint64_t key, struct tcp **out) MUST_CHECK;
-/* Accepts from `fd` (listening, non-blocking), which stays the caller's, to close after tcp_free. */
+/* Accepts on the non-blocking listening socket `fd`, which the caller closes after tcp_free. May return ERR_NOMEM. */
 int tcp_listen(struct tcp *t, int fd) MUST_CHECK;
-/* Other options, at once; connections over a new limit stay until they are idle. */
+/* Applies new options immediately. Connections above a lowered limit stay open until they are idle. */
 void tcp_configure(struct tcp *t, const struct tcp_options *o);
-/* Answers the queries whose names were built. */
+/* Retries the deferred queries whose templates have been built. */
 void tcp_resume(struct tcp *t);
-/* Accepts nobody any more. Each connection is closed once its next queries are answered, or when none came for a
- * second. */
+/* Starts a graceful shutdown: stops accepting, and closes each connection after answering its next queries or after one
+ * idle second. */
 void tcp_finish(struct tcp *t);
-bool tcp_is_quiet(const struct tcp *t); /* there is no connection */
-/* Closes all connections; before the forwarder is freed. */
+bool tcp_is_quiet(const struct tcp *t); /* Returns true if no connection is open. */
+/* Closes all connections and frees the server. Call before freeing the forwarder. Accepts NULL. */
 void tcp_free(struct tcp *t);
 
 #endif

@@ -1,18 +1,16 @@
-/* One connection: bytes in, answers out.
+/* Reads queries from one TCP connection and writes the responses.
  *
- * The happy path needs no memory of the connection's own: what is read goes to the thread's input buffer, each query is
- * copied to the thread's output buffer, answered there behind its length prefix, and all answers leave by one send.
+ * A connection normally needs no buffers of its own. Data is read into the thread's input buffer, each query is copied
+ * to the thread's output buffer and answered in place after its length prefix, and one send writes all responses.
  *
- *     in:   [len|query][len|query][len|que          <- the rest is kept by the connection until more comes
- *     out:  [len|answer][len|answer]                <- sent when full, or when no whole query is left
+ *     in:   [len|query][len|query][len|que          <- the connection saves a partial query until more data arrives
+ *     out:  [len|response][len|response]            <- sent when full, or when no complete query is left
  *
- * When the answer to a query is not built yet, the query stays in the input, and nothing more is read, until the
- * control thread has built it: answers from here keep the order of their queries. Those of forwarded queries come when
- * they come, and nobody waits behind them (RFC 7766 section 6.2.1.1).
+ * On a cache miss the query stays in the input and reading pauses until the template is built, so local responses keep
+ * the order of their queries. Forwarded queries block nothing and may complete out of order (RFC 7766 section 6.2.1.1).
  *
- * When the peer does not take its answers, the rest is kept and nothing more is read from that peer until it is gone: a
- * peer that asks and does not listen stops itself. What can go wrong beside that: bytes that get no answer (a query
- * shorter than its header, an answer in place of a query) and errors of the socket close the connection. */
+ * If the peer does not read its responses, the unsent bytes are saved and reading pauses until they are sent. The
+ * connection is closed on a socket error or an unanswerable message (shorter than a header, or with QR set). */
 #include "config.h" /* _GNU_SOURCE */
 
 #include <errno.h>
@@ -24,7 +22,7 @@
 #include "dns/wire.h"
 #include "nameserver/tcp_private.h"
 
-#define KEEPALIVE_UNIT_MS 100 /* RFC 7828 section 3.1 */
+#define KEEPALIVE_UNIT_MS 100 /* Unit of the EDNS keepalive timeout (RFC 7828 section 3.1). */
 
 enum conn_state { CONN_OPEN, CONN_BLOCKED, CONN_WAITING, CONN_CLOSED };
 
@@ -38,7 +36,7 @@ static void watch(struct tcp_conn *c, int events)
     }
 }
 
-/* Makes `*kept` hold these bytes. `data` is never inside *kept. ERR_NOMEM. */
+/* Replaces the buffer `*saved` by a copy of `data`, which must not point into it. Returns 0 or ERR_NOMEM. */
 static int keep(uint8_t **kept, size_t *kept_len, const uint8_t *data, size_t len)
 {
     uint8_t *copy = NULL;
@@ -54,7 +52,7 @@ static int keep(uint8_t **kept, size_t *kept_len, const uint8_t *data, size_t le
     return 0;
 }
 
-/* Sends; keeps what the socket does not take. */
+/* Sends the responses, and saves any bytes that the socket does not accept. */
 static enum conn_state send_answers(struct tcp_conn *c, const uint8_t *data, size_t len)
 {
     size_t at = 0;
@@ -72,8 +70,8 @@ static enum conn_state send_answers(struct tcp_conn *c, const uint8_t *data, siz
     return CONN_OPEN;
 }
 
-/* The answer to the query, behind its length prefix; `item` says what became of it. Returns the length of both, 0:
- * there is none. */
+/* Writes the length-prefixed response to `out` and returns its total size. Returns 0 if there is no response now;
+ * `item` then shows whether the query was deferred or forwarded. */
 static size_t answer_query(struct tcp_conn *c, const uint8_t *query, size_t len, uint8_t *out, struct answer_item *item)
 {
     uint32_t keepalive = c->tcp->o.idle_ms / KEEPALIVE_UNIT_MS;
@@ -98,7 +96,7 @@ static size_t answer_query(struct tcp_conn *c, const uint8_t *query, size_t len,
     return item->len > 0 ? item->len + 2 : 0;
 }
 
-/* The next query waits. */
+/* Queues the connection until the template for its next query has been built. */
 static void wait_for(struct tcp_conn *c, const struct answer_item *item)
 {
     c->wanted = answer_reader_posted(c->tcp->parts.reader);
@@ -107,7 +105,7 @@ static void wait_for(struct tcp_conn *c, const struct answer_item *item)
     counter_add(&c->tcp->parts.counters->tcp_parked, 1);
 }
 
-/* Answers the whole queries among `len` bytes of the thread's input and keeps the rest. */
+/* Answers the complete queries in the first `len` bytes of the thread's input buffer, and saves the remainder. */
 static enum conn_state process(struct tcp_conn *c, size_t len)
 {
     struct tcp *t = c->tcp;
@@ -138,7 +136,8 @@ static enum conn_state process(struct tcp_conn *c, size_t len)
     }
     if (state == CONN_OPEN)
         state = send_answers(c, t->out, out_len);
-    if (state == CONN_OPEN && item.again > 0) { /* otherwise it is asked anew when the socket has taken the answers */
+    /* A blocked connection need not wait for the build: it retries the query when its output has been sent. */
+    if (state == CONN_OPEN && item.again > 0) {
         state = CONN_WAITING;
         wait_for(c, &item);
     }
@@ -152,14 +151,14 @@ static enum conn_state process(struct tcp_conn *c, size_t len)
     return state;
 }
 
-/* Answers what was kept. */
+/* Processes the input that the connection saved earlier. */
 static enum conn_state process_kept(struct tcp_conn *c)
 {
     memcpy(c->tcp->in, c->in != NULL ? c->in : c->tcp->in, c->in_len);
     return process(c, c->in_len);
 }
 
-/* Reads once and answers. */
+/* Reads from the socket once and answers the complete queries. */
 static enum conn_state read_queries(struct tcp_conn *c)
 {
     struct tcp *t = c->tcp;
@@ -169,10 +168,11 @@ static enum conn_state read_queries(struct tcp_conn *c)
     if (n < 0)
         return errno == EAGAIN || errno == EINTR ? CONN_OPEN : CONN_CLOSED;
     c->is_ending = n == 0;
-    return n == 0 ? CONN_OPEN : process(c, len + (size_t)n); /* nothing waits to be sent: only then do we read */
+    /* No output is buffered at EOF, because the socket is read only after all output has been sent. */
+    return n == 0 ? CONN_OPEN : process(c, len + (size_t)n);
 }
 
-/* Sends what is kept; then answers the queries that waited behind it. */
+/* Sends the buffered output. Once all of it is sent, processes the saved input. */
 static enum conn_state write_answers(struct tcp_conn *c)
 {
     ssize_t n = send(c->io.fd, c->out + c->out_at, c->out_len - c->out_at, MSG_NOSIGNAL | MSG_DONTWAIT);
@@ -189,7 +189,7 @@ static enum conn_state write_answers(struct tcp_conn *c)
 
 static void go_on(struct tcp_conn *c, enum conn_state state)
 {
-    if (state == CONN_OPEN && c->is_ending) /* the peer has asked all it wanted to */
+    if (state == CONN_OPEN && c->is_ending) /* No more queries will be read. */
         state = tcp_conn_is_owed(c) ? CONN_WAITING : CONN_CLOSED;
     switch (state) {
     case CONN_OPEN:
@@ -213,7 +213,7 @@ static void on_ready(struct ev_loop *loop, struct ev_io *io, int events)
     go_on(c, c->out != NULL ? write_answers(c) : read_queries(c));
 }
 
-/* Behind what the socket has not taken yet. Who asks for more than that and does not read is closed. */
+/* Appends a response to the unsent output. Returns CONN_CLOSED if the backlog would exceed TCP_OUTPUT_MAX. */
 static enum conn_state append(struct tcp_conn *c, const uint8_t *frame, size_t len)
 {
     size_t rest = c->out_len - c->out_at;
@@ -229,7 +229,7 @@ static enum conn_state append(struct tcp_conn *c, const uint8_t *frame, size_t l
     return CONN_BLOCKED;
 }
 
-/* The answer to a query that was forwarded. */
+/* Callback that delivers the response to a forwarded query. */
 static void on_forwarded(struct forwarder_client *asker, uint8_t *packet, size_t len)
 {
     struct tcp_conn *c = CONTAINER_OF(asker, struct tcp_conn, asker);
@@ -239,7 +239,8 @@ static void on_forwarded(struct forwarder_client *asker, uint8_t *packet, size_t
     tcp_conn_touch(c);
     enum conn_state state = c->out != NULL ? append(c, frame, len + 2) : send_answers(c, frame, len + 2);
     if (state == CONN_BLOCKED) {
-        /* what it waited for is asked anew once this has left, and may not be built by then */
+        /* A deferred query is retried as soon as the output is sent, possibly before its build, so reset its retry
+         * count. */
         list_remove(&c->waiting);
         c->round = 0;
     }

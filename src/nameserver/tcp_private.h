@@ -1,4 +1,4 @@
-/* Shared by tcp.c (who may connect, and for how long) and tcp_conn.c (bytes in, bytes out). */
+/* Shared by tcp.c (accepting and connection limits) and tcp_conn.c (reading and writing). */
 #ifndef NAMESERVER_TCP_PRIVATE_H
 #define NAMESERVER_TCP_PRIVATE_H
 
@@ -7,33 +7,33 @@
 #include "dns/proto.h"
 #include "nameserver/tcp.h"
 
-#define TCP_FRAME      (2 + DNS_TCP_MAX)      /* length prefix and the longest message */
-#define TCP_TURN       (16 * 1024)            /* read at once; answers of so many bytes are sent */
-#define TCP_INPUT_MAX  (TCP_FRAME + TCP_TURN) /* unprocessed bytes of a connection at most */
-#define TCP_OUTPUT_MAX (2 * TCP_FRAME)        /* unsent answers of a connection at most */
+#define TCP_FRAME      (2 + DNS_TCP_MAX)      /* Size of the length prefix plus the largest message. */
+#define TCP_TURN       (16 * 1024)            /* Bytes per read, and the output size that triggers a send. */
+#define TCP_INPUT_MAX  (TCP_FRAME + TCP_TURN) /* Maximum unprocessed input per connection, in bytes. */
+#define TCP_OUTPUT_MAX (2 * TCP_FRAME)        /* Maximum unsent output per connection, in bytes. */
 
-/* A client and its connections, so that one cannot have them all. */
+/* Counts the connections of one client for the per-address limit. */
 struct tcp_client {
-    struct map_node node;      /* in tcp->clients */
-    struct config_network who; /* an IPv4 address, or a /64 of IPv6: any host can have all addresses of its own */
+    struct map_node node;      /* Entry in tcp->clients. */
+    struct config_network who; /* An IPv4 address or an IPv6 /64, since one host can use its whole /64. */
     uint32_t n;
 };
 
 struct tcp_conn {
-    struct list link; /* in tcp->idle, the one that is idle longest first */
+    struct list link; /* Entry in tcp->idle, which lists the longest idle connection first. */
     struct ev_io io;
     struct tcp *tcp;
     struct tcp_client *client;
-    struct config_network who; /* the whole address */
-    uint64_t active_ms;        /* the last whole query, or the last progress in sending */
-    bool is_refused;           /* by [dns] allow: is told so */
-    bool is_ending;            /* nothing more is read: it stays for the answers that are on their way */
-    uint8_t for_outside;       /* enum answer_outside */
+    struct config_network who; /* The client's full IP address. */
+    uint64_t active_ms;        /* Time of the last complete query or progress in sending. */
+    bool is_refused;           /* [dns] allow denies this client, so its queries get REFUSED. */
+    bool is_ending;            /* Reading has stopped; the connection closes after its pending responses. */
+    uint8_t for_outside;       /* The enum answer_out_of_zone that applies to this client. */
     struct forwarder_client asker;
-    struct list waiting; /* in tcp->waiting while the answer to its next query is being built */
-    uint32_t wanted;     /* whose number this is */
-    uint8_t round;       /* how often that query was asked already */
-    uint8_t *in, *out;   /* what is left over, NULL: nothing */
+    struct list waiting; /* In tcp->waiting while the template for the next query is being built. */
+    uint32_t wanted;     /* Sequence number of the build request that the connection waits for. */
+    uint8_t round;       /* Number of cache misses of the deferred query so far. */
+    uint8_t *in, *out;   /* Unprocessed input and unsent output; NULL when empty. */
     size_t in_len, out_at, out_len;
 };
 
@@ -48,27 +48,28 @@ struct tcp {
     struct tcp_options o;
     uint64_t key;
     struct list listeners, idle;
-    struct list waiting; /* connections in the order of `wanted` */
+    struct list waiting; /* Connections that wait for a template build, ordered by request_seq. */
     uint32_t n_conns;
     bool is_finishing;
     struct map clients;
-    struct ev_timer idle_timer;  /* for the head of `idle` */
-    struct ev_timer pause_timer; /* accepts again after the process ran out of descriptors */
-    /* Scratch of the thread: what a connection leaves over is copied to memory of its own. */
+    struct ev_timer idle_timer;  /* Fires when the first connection in `idle` times out. */
+    struct ev_timer pause_timer; /* Resumes accepting after the process ran out of file descriptors. */
+    /* Scratch buffers shared by the worker's connections. Leftover bytes are copied to per-connection memory. */
     uint8_t in[TCP_INPUT_MAX];
     uint8_t out[TCP_OUTPUT_MAX];
 };
 
-/* An answer of its is on the way: it is neither idle nor at its end. */
+/* Returns true if a forwarded or deferred query of this connection still awaits its response. */
 static inline bool tcp_conn_is_owed(const struct tcp_conn *c)
 {
     return !list_is_empty(&c->asker.waiting) || !list_is_empty(&c->waiting);
 }
 
-/* Begins to read; may close the connection at once. */
+/* Starts reading from a new connection. */
 void tcp_conn_start(struct tcp_conn *c);
+/* Closes and frees the connection, abandoning its pending queries. */
 void tcp_conn_close(struct tcp_conn *c);
-/* It did something: moves it to the end of the idle list. */
+/* Records activity: restarts the connection's idle timeout and moves it to the end of the idle list. */
 void tcp_conn_touch(struct tcp_conn *c);
 
 #endif

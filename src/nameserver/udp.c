@@ -1,26 +1,24 @@
-/* The hot loop. Two system calls and one look at the clock for up to BATCH queries; the answer is written where the
- * query lies and leaves from there, with the same message header, so nothing is copied, allocated or locked here.
+/* The UDP fast path: two system calls and one clock read for up to BATCH queries. Each response overwrites its query
+ * and is sent with the same message header, so nothing is copied, allocated or locked.
  *
- *     recvmmsg ──► slot 0: query -> answer ─┐
- *                  slot 1: query -> silence ├─► runs of answers ──► sendmmsg
- *                  slot 2: query -> answer ─┘
+ *     recvmmsg ──► slot 0: query -> response ────┐
+ *                  slot 1: query -> no response  ├─► runs of responses ──► sendmmsg
+ *                  slot 2: query -> response ────┘
  *
- * A full batch means that more may wait: it goes on, up to ROUNDS batches, then other sockets have their turn. A short
- * batch means that the socket is empty: back to the loop without asking again. Two states:
+ * After a full batch, reading continues for up to ROUNDS batches before yielding to other sockets. A short batch means
+ * that the socket is empty. A socket has two states:
  *
- *     waiting ── ROUNDS full batches in a row ──► busy: the loop does not watch the socket but looks at it each turn
- *        ▲                                          │   without waiting, first of all; the rest of the loop goes on
- *        └──────── a batch that is nearly empty ◄───┘
+ *     waiting ── ROUNDS full batches in a row ──► busy: the socket is not watched but read, without blocking,
+ *        ▲                                          │   at the start of every event loop iteration
+ *        └──────── a nearly empty batch ◄───────────┘
  *
- * A socket that is watched costs the kernel something with each packet; while one packet follows the other there is
- * nothing to watch for.
+ * Watching a socket adds kernel overhead to every packet, which is wasted while packets arrive continuously.
  *
- * A query whose answer is not built yet is parked (deferred.h); one outside the domains is forwarded
+ * A query that misses the cache is deferred (deferred.h), and an out-of-zone query is forwarded
  * (forward/io/transport.h).
  *
- * What can go wrong: a datagram longer than a slot has lost its end (only its header is believed: FORMERR); port 0
- * cannot be answered (dropped); the kernel does not take an answer (counted and dropped: the client asks again; never
- * waited for). */
+ * A datagram larger than a slot is cut to its header and gets FORMERR. Datagrams from port 0 are dropped. A response
+ * that the kernel does not accept immediately is counted and dropped, and the client retries. */
 #include "config.h" /* _GNU_SOURCE */
 
 #include "nameserver/udp.h"
@@ -36,10 +34,10 @@
 #include "net/sockopt.h"
 
 #define BATCH    ANSWER_BATCH
-#define ROUNDS   4    /* at most 128 answers, half a millisecond, before others have their turn */
-#define FEW      8    /* in a batch: no longer busy */
-#define SLOT_LEN 2048 /* received at most; room for DNS_UDP_MAX of answer */
-/* an odd number of cache lines, so that the slots do not share their cache sets */
+#define ROUNDS   4    /* Batches (128 queries in total, about 0.5 ms) before yielding to other sockets. */
+#define FEW      8    /* A batch with fewer datagrams than this ends busy polling. */
+#define SLOT_LEN 2048 /* Largest datagram received in full; also holds a response of DNS_UDP_MAX bytes. */
+/* An odd number of cache lines, so that the slots map to different CPU cache sets. */
 #define SLOT_STRIDE (SLOT_LEN + 64)
 #define CONTROL_LEN PKTINFO_CONTROL_MAX
 
@@ -47,8 +45,8 @@ _Static_assert(SLOT_LEN >= DNS_UDP_MAX, "an answer fits");
 _Static_assert(SLOT_STRIDE / 64 % 2 == 1, "odd number of cache lines");
 
 struct udp {
-    struct ev_io io;     /* waiting */
-    struct ev_idle busy; /* active: busy */
+    struct ev_io io;     /* Active while waiting for the socket to become readable. */
+    struct ev_idle busy; /* Active while the socket is busy-polled. */
     struct ev_loop *loop;
     struct udp_options o;
     struct mmsghdr msgs[BATCH];
@@ -58,7 +56,7 @@ struct udp {
     _Alignas(64) uint8_t slots[BATCH][SLOT_STRIDE];
 };
 
-/* Receiving wrote lengths into the headers; sending needs them, the next receive wants them whole again. */
+/* Restores the buffer sizes in the message headers, which the last batch overwrote, for the next recvmmsg. */
 static void reset_headers(struct udp *u, int n)
 {
     for (int i = 0; i < n; i++) {
@@ -70,8 +68,8 @@ static void reset_headers(struct udp *u, int n)
     }
 }
 
-/* The received control data goes back as it is: the address that was asked is the one that answers. The interface is
- * forgotten, because the route back may be another one; only a link-local address means nothing without it. */
+/* The received control data is reused so that the response comes from the queried address. The interface index is
+ * cleared because the return route may differ, except for link-local addresses, which require it. */
 static void forget_interface(struct msghdr *h)
 {
     for (struct cmsghdr *c = CMSG_FIRSTHDR(h); c != NULL; c = CMSG_NXTHDR(h, c)) {
@@ -107,7 +105,7 @@ static void prepare_slot(struct udp *u, int i, struct answer_item *item)
         forget_interface(h);
 }
 
-/* Sends slots [at, end). Returns how many the kernel took. */
+/* Sends slots [at, end). Returns the number of datagrams that the kernel accepted. */
 static uint64_t send_run(struct udp *u, int at, int end)
 {
     uint64_t sent = 0;
@@ -119,9 +117,9 @@ static uint64_t send_run(struct udp *u, int at, int end)
         } else if (n < 0 && errno == EINTR) {
             continue;
         } else if (n < 0 && errno != EAGAIN && errno != ENOBUFS && errno != ENOMEM) {
-            at++; /* this one cannot be sent; the next may */
+            at++; /* Skip the datagram that failed; the next one may succeed. */
         } else {
-            break; /* the socket is full: waiting would only make the answers later */
+            break; /* The send buffer is full. Drop the rest, since waiting would only add latency. */
         }
     }
     return sent;
@@ -137,7 +135,7 @@ static void answer_all(struct udp *u, int n)
         refused += items[i].is_refused;
     }
     answer_batch(u->o.reader, &rq, items, (size_t)n);
-    int run = 0; /* first slot of the run of answers that ends at `i` */
+    int run = 0; /* First slot of the current run of consecutive responses to send. */
     for (int i = 0; i < n; i++) {
         if (items[i].outside > 0) {
             forwarder_ask(u->o.forwarder, u->io.fd, &u->msgs[i].msg_hdr, &items[i], rq.now_ms);
@@ -164,14 +162,13 @@ static void answer_all(struct udp *u, int n)
     counter_add(&c->udp_send_errors, answers - sent);
 }
 
-/* Answers what waits, ROUNDS batches at most and up to the first one that is shorter than `enough`. True: all of them
- * were that long. */
+/* Processes up to ROUNDS batches. Stops and returns false after a batch of fewer than `min_batch` datagrams. */
 static bool drain(struct udp *u, int enough)
 {
     for (int round = 0; round < ROUNDS; round++) {
         int n = recvmmsg(u->io.fd, u->msgs, BATCH, MSG_DONTWAIT, NULL);
         if (n <= 0)
-            return false; /* empty, or an error that belongs to one datagram and is gone with it */
+            return false; /* The socket is empty, or a transient error affected one datagram. */
         answer_all(u, n);
         reset_headers(u, n);
         if (n < enough)
@@ -217,7 +214,7 @@ int udp_new(struct ev_loop *loop, const struct udp_options *o, struct udp **out)
     reset_headers(u, BATCH);
     ev_io_init(&u->io, on_readable, o->fd, EV_READ);
     ev_idle_init(&u->busy, on_busy);
-    /* idle watchers of a priority wait for events of that priority: TCP's is less */
+    /* libev skips an idle watcher while events of equal or higher priority are pending, so rank it above TCP. */
     ev_set_priority(&u->busy, EV_MAXPRI);
     ev_io_start(loop, &u->io);
     *out = u;

@@ -1,4 +1,4 @@
-/* One UDP socket of one worker: batches of datagrams in, batches of answers out. */
+/* Serves one UDP socket of one worker, receiving queries and sending responses in batches. Not thread-safe. */
 #ifndef NAMESERVER_UDP_H
 #define NAMESERVER_UDP_H
 
@@ -15,21 +15,22 @@
 struct udp;
 
 struct udp_options {
-    int fd;           /* non-blocking; the caller's, to close after udp_free */
-    bool is_wildcard; /* bound to 0.0.0.0 or ::, so each answer names the address it leaves from (IP_PKTINFO is on) */
-    struct answer_reader *reader; /* these: the worker's, borrowed */
+    int fd;           /* Non-blocking socket, which the caller closes after udp_free. */
+    bool is_wildcard; /* Bound to 0.0.0.0 or ::, so each response sets its source address with IP_PKTINFO. */
+    struct answer_reader *reader; /* This and the following pointers are borrowed from the worker. */
     const struct acl *acl;
     struct io_counters *counters;
     struct parked *parked;
     struct forwarder *forwarder;
     const struct acl_outside *outside;
-    const struct acl *unlimited; /* beside those whose questions are forwarded */
+    const struct acl *unlimited; /* Clients exempt from rate limiting, besides those allowed to use forwarding. */
     struct limiter *limiter;
     const struct cookies *cookies;
 };
 
+/* Starts serving the socket on `loop` until udp_free, which accepts NULL. Returns 0 or ERR_NOMEM. */
 int udp_new(struct ev_loop *loop, const struct udp_options *o, struct udp **out) MUST_CHECK;
-/* Reads no more. What was read is answered. */
+/* Stops reading from the socket. Queries that were already received are still answered. */
 void udp_finish(struct udp *u);
 void udp_free(struct udp *u);
 

@@ -1,11 +1,11 @@
-/* A worker thread: one loop, one UDP and one TCP socket per listen address.
+/* A worker thread runs one event loop, with a UDP and a TCP socket per listen address.
  *
- * Between two polls the thread is online and may hold answers (base/rcu.h); libev's release and acquire callbacks
- * take it offline around each poll, so a worker that sleeps never delays the freeing of old answers.
+ * Between polls the thread is online for RCU and may hold templates (base/rcu.h). libev's release and acquire callbacks
+ * take it offline during each poll, so a sleeping worker never delays memory reclamation.
  *
- * Four messages reach it, all through one ev_async: stop, finish, new options, and that names were built for which
- * queries wait. Options are handed over under a mutex that is taken only when there is a message. The other way, it
- * wakes the control thread once before a poll if its queries wanted names since the last one. */
+ * One ev_async delivers four messages: stop, drain, new options, and completed builds. Options are passed under a mutex
+ * that is taken only when a message arrives. In the other direction, the worker wakes the control thread once before
+ * each poll if it has posted new build requests. */
 #include "config.h" /* _GNU_SOURCE */
 
 #include "nameserver/worker.h"
@@ -22,35 +22,35 @@
 
 #include "nameserver/udp.h"
 
-#define FORWARDED_MAX 4096 /* questions on their way to upstreams; memory is touched by those that there are */
+#define FORWARDED_MAX 4096 /* Maximum in-flight forwarded queries. Memory is touched only when used. */
 
 struct worker {
     struct ev_loop *loop;
     struct ev_async message;
     pthread_t thread;
-    bool is_running; /* the thread is there to be joined */
-    int cpu;         /* pinned to it; WORKER_ANYWHERE: not */
+    bool is_running; /* The thread was started and must be joined. */
+    int cpu;         /* The CPU that the thread is pinned to, or WORKER_ANY_CPU. */
     struct answer_reader *reader;
-    struct worker_options o; /* the thread's own */
+    struct worker_options o; /* Current options; accessed only by the worker thread. */
     void (*wake)(void *arg);
     void *wake_arg;
     struct ev_prepare prepare;
-    uint32_t told; /* of what was posted, the control thread was told of this */
+    uint32_t told; /* Number of build requests posted when the control thread was last woken. */
     struct parked *parked;
     struct forwarder *forwarder;
     struct limiter *limiter;
     struct cookies cookies;
-    struct udp **udp; /* n_udp of them */
+    struct udp **udp; /* Array of n_udp sockets. */
     size_t n_udp;
     struct tcp *tcp;
-    pthread_mutex_t mutex; /* guards the message: */
+    pthread_mutex_t mutex; /* Protects the three flags below and `next`. */
     bool is_stopping, has_next, is_told_to_finish;
     struct worker_options next;
     _Atomic(enum worker_stage) stage;
-    _Alignas(64) struct io_counters counters; /* on cache lines of their own */
+    _Alignas(64) struct io_counters counters; /* Aligned to avoid false sharing. */
 };
 
-/* What the parts do not look up in the options by themselves. */
+/* Passes the options to the components that keep their own copy instead of reading w->o. */
 static void apply_options(struct worker *w)
 {
     forwarder_configure(w->forwarder, &w->o.forward);
@@ -126,7 +126,7 @@ static void on_prepare(struct ev_loop *loop, struct ev_prepare *prepare, int eve
 static void *run(void *arg)
 {
     struct worker *w = arg;
-    pthread_setname_np(pthread_self(), "worker"); /* for top -H */
+    pthread_setname_np(pthread_self(), "worker"); /* The name is shown by top -H. */
     answer_reader_online(w->reader);
     ev_run(w->loop, 0);
     answer_reader_offline(w->reader);
@@ -190,8 +190,8 @@ int worker_new(const struct worker_parts *parts, const struct worker_options *o,
 
 int worker_listen(struct worker *w, const struct listen_pair *pair, bool is_wildcard)
 {
-    /* Among the sockets of all workers the kernel prefers this one for what arrives on its processor: the datagram
-     * stays where it is. Kernels that do not know this spread by the sender's address, as without. */
+    /* Make the kernel prefer this socket for datagrams that arrive on the worker's CPU, so that they stay in its cache.
+     * Kernels without support for this distribute datagrams by source address as usual. */
     if (w->cpu != WORKER_ANYWHERE)
         (void)setsockopt(pair->udp, SOL_SOCKET, SO_INCOMING_CPU, &w->cpu, sizeof(w->cpu));
     struct udp_options o = {
@@ -219,7 +219,7 @@ int worker_listen(struct worker *w, const struct listen_pair *pair, bool is_wild
     return rc;
 }
 
-/* It begins where it is to stay: nothing of it is ever in another processor's caches. */
+/* Sets the affinity before the thread starts, so that its data never enters another CPU's caches. */
 static int place(const struct worker *w, pthread_attr_t *attributes)
 {
     cpu_set_t set;
@@ -232,11 +232,11 @@ static int place(const struct worker *w, pthread_attr_t *attributes)
 
 int worker_start(struct worker *w, struct err *e)
 {
-    /* Signals are the control thread's. */
+    /* Block signals in the new thread; the control thread handles them. */
     sigset_t all, before;
     pthread_attr_t attributes;
     sigfillset(&all);
-    sigdelset(&all, SIGSYS); /* sys/sandbox.c */
+    sigdelset(&all, SIGSYS); /* SIGSYS reports seccomp violations (sys/sandbox.c) and must stay unblocked. */
     int rc = pthread_attr_init(&attributes);
     if (rc == 0) {
         rc = place(w, &attributes);

@@ -1,5 +1,5 @@
-/* A worker: a thread with its own event loop that answers DNS on its own sockets. Workers share nothing but the
- * published answers, which they read under RCU (QSBR: registered while they live, offline while they wait). */
+/* A worker is a thread with its own event loop that serves DNS on its own sockets. Workers share the answer database,
+ * which they read under RCU (QSBR: a worker is offline while it waits for events). */
 #ifndef NAMESERVER_WORKER_H
 #define NAMESERVER_WORKER_H
 
@@ -14,50 +14,52 @@
 
 struct worker;
 
-struct worker_options { /* can be changed while it runs */
+struct worker_options { /* Settings that worker_configure can change at run time. */
     struct acl acl;
     struct acl_outside outside;
     struct forward_options forward;
     struct tcp_options tcp;
-    struct acl unlimited; /* whoever is not limited to `rate` */
-    uint32_t rate;        /* answers a second to a network of others; 0: `unlimited` has everybody */
+    struct acl unlimited; /* Clients that are exempt from response rate limiting. */
+    uint32_t rate;        /* Responses per second and client network. If 0, rrl_exempt must match all clients. */
     struct cookie_secrets cookie_secrets;
 };
 
 #define WORKER_ANYWHERE (-1)
 
 struct worker_parts {
-    struct answer_reader *reader; /* borrowed until worker_free */
-    void (*wake)(void *arg);      /* tells the control thread, from the worker's, that names are wanted */
+    struct answer_reader *reader; /* Borrowed until worker_free. */
+    void (*wake)(void *arg);      /* Called on the worker thread to wake the control thread for build requests. */
     void *wake_arg;
-    uint64_t key;                     /* for hashing client addresses */
-    struct limited_networks *limited; /* of all workers */
-    int cpu;                          /* the processor to pin it to, or WORKER_ANYWHERE */
+    uint64_t key;                     /* Random key for hashing client addresses. */
+    struct limited_networks *limited; /* Table of rate-limited networks, shared by all workers. */
+    int cpu;                          /* The CPU to pin the thread to, or WORKER_ANY_CPU. */
 };
 
-/* Whether the process may use this processor; control thread. */
+/* Returns true if the CPU is in the process's affinity mask. Control thread only. */
 bool worker_may_use(unsigned cpu);
-/* Control thread. The worker does not run yet, but its sockets wait in its loop. ERR_NOMEM, ERR_IO. */
+/* Creates a worker without starting its thread. Returns 0, ERR_NOMEM or ERR_IO. Control thread only. */
 int worker_new(const struct worker_parts *parts, const struct worker_options *o, struct worker **out) MUST_CHECK;
-/* Before worker_start; any number of pairs. Both sockets stay the caller's, to close after worker_free. */
+/* Adds a UDP/TCP socket pair before worker_start, or returns ERR_NOMEM. The caller closes both after worker_free. */
 int worker_listen(struct worker *w, const struct listen_pair *pair, bool is_wildcard) MUST_CHECK;
+/* Starts the thread. Returns 0 or ERR_IO. */
 int worker_start(struct worker *w, struct err *e) MUST_CHECK;
-/* Other options; the worker takes them in its next loop turn. Any thread. */
+/* Copies new options, which the worker applies in its next event loop iteration. Thread-safe. */
 void worker_configure(struct worker *w, const struct worker_options *o);
-/* Names that it wanted were built. Any thread. */
+/* Notifies the worker that build requests have completed, so that it retries deferred queries. Thread-safe. */
 void worker_wake(struct worker *w);
-/* Takes nothing more from its sockets, and answers what it has taken. `wake` is called at each stage. Any thread. */
+/* Makes the worker stop taking queries and finish pending ones. It calls `wake` at each new stage. Thread-safe. */
 void worker_finish(struct worker *w);
 enum worker_stage { WORKER_SERVES, WORKER_FINISHES, WORKER_IS_DONE };
-enum worker_stage worker_stage(const struct worker *w); /* any thread */
-/* Ends the thread, if it runs, and frees all. The caller must be offline for RCU, or not registered. */
+enum worker_stage worker_stage(const struct worker *w); /* Returns the shutdown progress. Thread-safe. */
+/* Stops the thread, if running, and frees the worker. The caller must not be in an RCU read section. */
 void worker_free(struct worker *w);
-int worker_cpu(const struct worker *w); /* WORKER_ANYWHERE: not pinned */
-/* Any thread, until worker_free. */
+int worker_cpu(const struct worker *w); /* Returns the pinned CPU, or WORKER_ANY_CPU. */
+/* Return the worker's transport counters and forwarding state, valid until worker_free. Callable from any thread. */
 const struct io_counters *worker_counters(const struct worker *w);
 const struct forward *worker_forward(const struct worker *w);
 
 extern const struct metric_table nameserver_metrics;
+/* Reports the transport metrics, summed over `n` workers. */
 void workers_collect(struct worker *const *workers, unsigned n, struct metric_sink *sink);
 
 #endif

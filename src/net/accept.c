@@ -1,5 +1,5 @@
-/* What can go wrong: another thread takes the place of the spare descriptor while that is in use. Until there is one
- * again nobody could be told, so the listeners rest. */
+/* While the spare descriptor is closed to reject a client, another thread may take its slot. Clients cannot be rejected
+ * without a spare, so accepting is suspended until it can be reopened. */
 #include "config.h" /* _GNU_SOURCE */
 #include "net/accept.h"
 

@@ -1,6 +1,6 @@
-/* Listening sockets of one kind of server, which share what is done when there are no more descriptors: the next client
- * is told so and closed, by a descriptor that is kept for that. Otherwise it would wait, and the socket stay ready.
- * Control thread only. */
+/* Accepts connections on a group of listening sockets. When the process runs out of descriptors, a spare one is used to
+ * accept the next client, send it an error and close it. Otherwise the client would hang and the listening socket would
+ * stay readable. Control thread only. */
 #ifndef NET_ACCEPT_H
 #define NET_ACCEPT_H
 
@@ -12,9 +12,9 @@
 #include "base/list.h"
 
 struct listeners_hooks {
-    /* A client, whose descriptor is the callee's; `kind`: of listeners_add. */
+    /* Called for a new connection. The callback owns `fd`. `kind` is the value passed to listeners_add. */
     void (*accepted)(void *arg, int fd, const struct sockaddr_storage *from, socklen_t len, int kind);
-    /* Likewise, but it must be closed before this returns. */
+    /* Called for a connection that is rejected for lack of descriptors. Must close `fd` before returning. */
     void (*refused)(void *arg, int fd, int kind);
     void *arg;
 };
@@ -23,17 +23,18 @@ struct listeners {
     struct ev_loop *loop;
     struct listeners_hooks hooks;
     struct list all;
-    ev_timer rest; /* while spare_fd is lost */
+    ev_timer rest; /* runs while spare_fd cannot be reopened */
     int spare_fd;
     bool is_paused;
 };
 
+/* Initializes an empty group and reserves its spare descriptor. */
 void listeners_init(struct listeners *l, struct ev_loop *loop, const struct listeners_hooks *hooks);
-/* The sockets stay the caller's. */
+/* Stops accepting connections. Does not close the listening sockets, which the caller owns. */
 void listeners_fini(struct listeners *l);
-/* ERR_NOMEM. */
+/* Starts accepting connections on `fd`. Returns 0 or ERR_NOMEM. */
 int listeners_add(struct listeners *l, int fd, int kind) MUST_CHECK;
-/* Clients wait meanwhile. */
+/* Pauses or resumes accepting. During a pause, new clients wait in the listen backlog. */
 void listeners_pause(struct listeners *l, bool is_paused);
 
 #endif

@@ -1,5 +1,5 @@
-/* Access by client address: short lists of masks walked in order. It is asked for each datagram, so a network is two
- * operations and no call. */
+/* An ACL is a short list of networks that is searched linearly. It is checked for every datagram, so matching a network
+ * takes two masked comparisons and no function call. */
 #include "net/acl.h"
 
 #include <netinet/in.h>
@@ -42,7 +42,7 @@ struct cookie_client acl_client(const struct sockaddr_storage *peer, const struc
     if (peer->ss_family != AF_INET6)
         return (struct cookie_client){cookies, (const uint8_t *)&((const struct sockaddr_in *)peer)->sin_addr, 4};
     const struct in6_addr *v6 = &((const struct sockaddr_in6 *)peer)->sin6_addr;
-    if (IN6_IS_ADDR_V4MAPPED(v6)) /* an IPv4 client on a socket for both, RFC 4291 section 2.5.5.2 */
+    if (IN6_IS_ADDR_V4MAPPED(v6)) /* an IPv4 client on a dual-stack socket, RFC 4291 section 2.5.5.2 */
         return (struct cookie_client){cookies, &v6->s6_addr[12], 4};
     return (struct cookie_client){cookies, v6->s6_addr, 16};
 }

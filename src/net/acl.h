@@ -1,4 +1,4 @@
-/* Who may ask: the networks of [dns] allow, and of [forward] allow for questions outside the domains. */
+/* Access control by client address, for [dns] allow and, for out-of-zone queries, [forward] allow. */
 #ifndef NET_ACL_H
 #define NET_ACL_H
 
@@ -8,10 +8,10 @@
 #include "config/config.h"
 #include "dns/cookie.h"
 
-#define ACL_MAX 128 /* a host with containers has many networks */
+#define ACL_MAX 128 /* networks per address family; a host with containers has many */
 
 struct acl_network {
-    uint64_t address[2], mask[2]; /* as in memory; of v4 the first four bytes */
+    uint64_t address[2], mask[2]; /* in network byte order; IPv4 uses the first four bytes */
 };
 
 struct acl {
@@ -20,12 +20,13 @@ struct acl {
     struct acl_network v4[ACL_MAX], v6[ACL_MAX];
 };
 
-/* Nobody at first. */
+/* Initializes an empty list, which denies all clients. */
 void acl_init(struct acl *a);
-/* What is there already is not added again. False: it is full. */
+/* Adds a network unless it is already present. Returns false if the list is full. */
 bool acl_add(struct acl *a, const struct config_network *network);
+/* Returns true if the list allows all clients or contains a network that matches `peer`. */
 bool acl_permits(const struct acl *a, const struct sockaddr_storage *peer);
-/* The address as the lists mean it, inside of `peer`, and what its cookies are made with. */
+/* Returns the client's address, which points into `peer`, paired with `cookies`. IPv4-mapped addresses become IPv4. */
 struct cookie_client acl_client(const struct sockaddr_storage *peer, const struct cookies *cookies);
 
 #endif

@@ -1,12 +1,9 @@
-/* libcurl on libev.
+/* curl_multi_add_handle requests a 0 ms timer, which starts the transfer. curl then registers the sockets to watch.
+ * Each event is passed to curl_multi_socket_action, after which the finished transfers are removed and reported.
  *
- * The happy path: curl_multi_add_handle asks for a timer of 0 ms; the timer starts the transfer, curl names the sockets
- * it wants watched, each event is handed to curl_multi_socket_action, and after each such step the finished transfers
- * are taken out and reported.
- *
- * What can go wrong: curl forbids to call it from its own callbacks, so these only start and stop watchers, and a
- * timeout of 0 is a timer, too. No memory for a watcher: the callback says so and curl fails the transfers. A transfer
- * that ends starts another from `done`: that is outside of curl's callbacks and allowed. */
+ * curl must not be re-entered from its own callbacks, so they only start and stop watchers, and even a timeout of 0
+ * goes through the timer. `done` runs outside those callbacks and may start another transfer. If a watcher cannot be
+ * allocated, the socket callback returns an error and curl fails the transfers. */
 #include "net/curl_loop.h"
 
 #include <stdbool.h>
@@ -23,7 +20,7 @@ struct curl_loop {
     void *arg;
 };
 
-struct socket_watcher { /* of one socket of curl's; assigned to it */
+struct socket_watcher { /* watches one curl socket; attached to it with curl_multi_assign */
     ev_io io;
     struct curl_loop *owner;
 };
@@ -36,7 +33,7 @@ static void report(struct curl_loop *c)
         if (msg->msg != CURLMSG_DONE)
             continue;
         CURL *easy = msg->easy_handle;
-        CURLcode code = msg->data.result; /* the message is gone after the removal */
+        CURLcode code = msg->data.result; /* Removing the handle invalidates `msg`. */
         if (!c->stays_connected)
             must(curl_multi_remove_handle(c->multi, easy) == CURLM_OK);
         c->done(c->arg, easy, code);
@@ -46,7 +43,7 @@ static void report(struct curl_loop *c)
 static void step(struct curl_loop *c, curl_socket_t fd, int events)
 {
     int running;
-    /* An error here is one of memory; the transfers it hits end with a code or by their timeout. */
+    /* This fails only when out of memory. The affected transfers then end with an error or time out. */
     (void)curl_multi_socket_action(c->multi, fd, events, &running);
     report(c);
 }
@@ -69,7 +66,7 @@ static int set_timer(CURLM *multi, long timeout_ms, void *arg)
     ev_timer_stop(c->loop, &c->timer);
     if (timeout_ms < 0)
         return 0;
-    ev_now_update(c->loop); /* relative to now, not to the beginning of a long turn */
+    ev_now_update(c->loop); /* libev's cached time may be stale after a long iteration */
     ev_timer_set(&c->timer, (double)timeout_ms / 1000.0, 0.0);
     ev_timer_start(c->loop, &c->timer);
     return 0;

@@ -1,5 +1,5 @@
-/* A libcurl multi handle on a libev loop: transfers without threads or polling. curl says which sockets and which
- * moment it waits for, libev waits. Connections are kept and reused between transfers. */
+/* Runs a libcurl multi handle on a libev loop, without threads or busy polling. libev watches the sockets and the
+ * timeout that curl requests. Connections are reused between transfers. */
 #ifndef NET_CURL_LOOP_H
 #define NET_CURL_LOOP_H
 
@@ -10,21 +10,20 @@
 
 struct curl_loop;
 
-/* A transfer ended; it is no longer part of the loop, so the handle may be reused, cleaned up or added again. Called
- * from the loop only, never from within another function of this header. */
+/* Called when a transfer has finished. The handle has been removed, so it may be reused, cleaned up or added again.
+ * Called only from the event loop, never from within a function of this header. */
 typedef void curl_done_fn(void *arg, CURL *easy, CURLcode code);
 
-/* Keeps at most `max_kept` idle connections. ERR_NOMEM. */
+/* Creates a multi handle that caches at most `max_idle` idle connections. Returns 0 or ERR_NOMEM. */
 int curl_loop_new(struct ev_loop *loop, long max_kept, curl_done_fn *done, void *arg,
                   struct curl_loop **out) MUST_CHECK;
-/* For handles with CURLOPT_CONNECT_ONLY: one that has ended stays part of the loop, and its connection is there, until
- * it is removed. */
+/* For CURLOPT_CONNECT_ONLY: keeps finished handles attached, and their connections open, until curl_loop_remove. */
 void curl_loop_stay_connected(struct curl_loop *c);
-/* All transfers must have been removed. NULL is allowed. */
+/* Frees the multi handle. All transfers must have been removed. Accepts NULL. */
 void curl_loop_free(struct curl_loop *c);
-/* ERR_NOMEM. The handle stays the caller's. */
+/* Starts a transfer. The caller still owns `easy`. Returns 0 or ERR_NOMEM. */
 int curl_loop_add(struct curl_loop *c, CURL *easy) MUST_CHECK;
-/* Cancels a transfer; done is not called for it. Not from within done. */
+/* Cancels a transfer without calling `done`. Must not be called from the `done` callback. */
 void curl_loop_remove(struct curl_loop *c, CURL *easy);
 
 #endif

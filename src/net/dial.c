@@ -1,14 +1,11 @@
-/* Connecting without blocking.
+/* A numeric address is used directly in a non-blocking connect. A host name is resolved with getaddrinfo, so that the
+ * result matches that of other programs (hosts file, search domains, NSS). getaddrinfo blocks, so each lookup runs in
+ * its own thread, which signals completion by closing its end of a pipe.
  *
- * The happy path: an address is taken as it is, and a non-blocking connect waits on the loop. A name goes to
- * getaddrinfo, because only that resolves as everything else on the host does (hosts file, search domains, NSS); it
- * blocks, so it has a thread of its own, which ends with it. The thread tells that it is done by closing its end of a
- * pipe.
- *
- * What can go wrong: an address that does not answer has its share of the time, then comes the next. A resolver that
- * hangs is not waited for: thread and loop share the lookup, and who is done with it last frees it. So at most as many
- * threads hang as were started within the resolver's own patience, some 10 s; callers pause between attempts, or count
- * them (health/io/lookups.h). */
+ * Each address gets a share of the timeout before the next one is tried. The event loop does not wait for a hung
+ * lookup: it shares the lookup state with the thread, and the last of the two to release it frees it. Threads can
+ * therefore accumulate only for the duration of the resolver's own timeout, about 10 s. Callers limit them by pausing
+ * between attempts or by counting them (health/io/lookups.h). */
 #include "config.h" /* _GNU_SOURCE */
 #include "net/dial.h"
 
@@ -25,10 +22,10 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
-struct dial_lookup {     /* shared by loop and thread */
-    atomic_bool is_left; /* one of the two is done with it: the other frees it */
+struct dial_lookup {     /* shared by the event loop and the lookup thread */
+    atomic_bool is_left; /* One of the two owners has released the lookup, so the other frees it. */
     int done_fd;         /* the thread's end of the pipe */
-    int code;            /* of getaddrinfo */
+    int code;            /* return value of getaddrinfo */
     struct addrinfo *found;
     char port[8], host[];
 };
@@ -37,18 +34,18 @@ struct dial {
     struct ev_loop *loop;
     dial_done_fn *done;
     void *arg;
-    struct dial_lookup *lookup; /* NULL: known */
+    struct dial_lookup *lookup; /* NULL once the host is resolved */
     struct addrinfo *found, *next;
-    ev_io io;       /* the pipe of the lookup, then the socket */
-    ev_timer timer; /* of the lookup, then of an address */
-    ev_tstamp end;  /* of all of it */
-    int code;       /* of the last address */
+    ev_io io;       /* watches the lookup's pipe, and later the socket */
+    ev_timer timer; /* timeout of the lookup, and later of each connection attempt */
+    ev_tstamp end;  /* deadline for the whole operation */
+    int code;       /* ERR_* code of the last failed attempt */
     char why[ERR_TEXT_MAX];
 };
 
 const char *dial_reason(int os_errno)
 {
-    switch (os_errno) { /* those that people meet, as the system words them but for the capital */
+    switch (os_errno) { /* Common errors have their own lower-case messages. */
     case ECONNREFUSED:
         return "connection refused";
     case ETIMEDOUT:
@@ -66,7 +63,7 @@ const char *dial_reason(int os_errno)
     return text != NULL ? text : "unknown error";
 }
 
-/* ── names ── */
+/* ── name resolution ── */
 
 static void lookup_leave(struct dial_lookup *l)
 {
@@ -93,7 +90,7 @@ static void *lookup_run(void *arg)
     return NULL;
 }
 
-/* The thread takes no signals: they are for the loops. */
+/* Starts the lookup thread with signals blocked, because the event loop handles them. */
 static int lookup_start(struct dial_lookup *l)
 {
     sigset_t all, before;
@@ -103,7 +100,7 @@ static int lookup_start(struct dial_lookup *l)
         return ERR_NOMEM;
     pthread_attr_setdetachstate(&attr, PTHREAD_CREATE_DETACHED);
     sigfillset(&all);
-    sigdelset(&all, SIGSYS); /* sys/sandbox.c */
+    sigdelset(&all, SIGSYS); /* The strict sandbox reports denied calls through SIGSYS (sys/sandbox.c). */
     pthread_sigmask(SIG_SETMASK, &all, &before);
     int rc = pthread_create(&thread, &attr, lookup_run, l);
     pthread_sigmask(SIG_SETMASK, &before, NULL);
@@ -111,7 +108,7 @@ static int lookup_start(struct dial_lookup *l)
     return rc == 0 ? 0 : ERR_IO;
 }
 
-/* ── addresses ── */
+/* ── connection attempts ── */
 
 static void stop(struct dial *d)
 {
@@ -125,7 +122,7 @@ static void stop(struct dial *d)
 static void fail_with(struct dial *d, int os_errno)
 {
     bool is_ours = os_errno == EMFILE || os_errno == ENFILE || os_errno == ENOMEM || os_errno == ENOBUFS ||
-                   os_errno == EADDRNOTAVAIL; /* no free port */
+                   os_errno == EADDRNOTAVAIL; /* EADDRNOTAVAIL means that no local port is free. */
     d->code = is_ours ? ERR_LIMIT : ERR_UNAVAILABLE;
     snprintf(d->why, sizeof(d->why), "%s", dial_reason(os_errno));
 }
@@ -148,7 +145,8 @@ static void wait_for(struct dial *d, int events, double s)
     ev_timer_start(d->loop, &d->timer);
 }
 
-/* Begins with the next address that can be tried at all. Each has an equal share of the time that is left. */
+/* Starts connecting to the next address that does not fail immediately, or returns false if none is left. The remaining
+ * time is divided equally among the remaining addresses. */
 static bool try_next(struct dial *d)
 {
     for (; d->next != NULL; d->next = d->next->ai_next) {
@@ -189,7 +187,7 @@ static void on_connected(struct dial *d)
         code = errno;
     if (code == 0) {
         ev_io_stop(d->loop, &d->io);
-        d->io.fd = -1; /* not ours any more */
+        d->io.fd = -1; /* Ownership of the socket passes to the callback. */
         setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &on, sizeof(on));
         finish(d, fd);
         return;
@@ -223,10 +221,10 @@ static void on_io(struct ev_loop *loop, ev_io *io, int events)
         on_connected(d);
 }
 
-/* ── life ── */
+/* ── lifecycle ── */
 
-/* An address needs no thread. Its first attempt is made from the loop all the same, so that `done` never comes from
- * within. */
+/* Starts resolving the host. A numeric address needs no thread, but the first attempt is still deferred to the event
+ * loop, so that `done` is never called from within dial_start. */
 static int begin(struct dial *d, struct dial_lookup *l, double timeout_s)
 {
     int ends[2];

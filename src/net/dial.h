@@ -1,5 +1,5 @@
-/* A TCP connection to HOST:PORT without blocking the loop: names are resolved beside it, and each address is tried
- * until one answers. */
+/* Opens a TCP connection to HOST:PORT without blocking the event loop. A helper thread resolves the host name, and the
+ * addresses are tried in order until one connects. */
 #ifndef NET_DIAL_H
 #define NET_DIAL_H
 
@@ -11,22 +11,22 @@
 
 struct dial;
 
-/* `fd`: connected, non-blocking, without delay (TCP_NODELAY), and the caller's; or an error, of the last address, and
- * `why` says for people which. ERR_LIMIT: this host has no descriptor, port or memory left; ERR_UNAVAILABLE: all
- * others. Called once, from the loop; the dial is gone then. */
+/* Called once from the event loop, after the dial has been freed. On success the callback owns `fd`, a connected
+ * non-blocking socket with TCP_NODELAY. Otherwise `reason` describes the last failure, and `fd` is ERR_LIMIT if this
+ * host ran out of descriptors, ports or memory, or else ERR_UNAVAILABLE. */
 typedef void dial_done_fn(void *arg, int fd, const char *why);
 
-/* `host`: a name, or an address of IPv4 or IPv6 without brackets; copied. timeout_ms is for all of it. ERR_NOMEM,
- * ERR_IO (no descriptor, no thread): not started, `done` will not be called. */
+/* Starts connecting to `host` (copied), a name or an IP address without brackets. `timeout_ms` covers the lookup and
+ * all attempts. Returns 0, ERR_NOMEM, or ERR_IO if out of descriptors or threads; `done` is called only after 0. */
 int dial_start(struct ev_loop *loop, const char *host, uint16_t port, uint32_t timeout_ms, dial_done_fn *done,
                void *arg, struct dial **out) MUST_CHECK;
-/* `done` is not called any more. NULL is allowed. */
+/* Aborts and frees the dial without calling `done`. Accepts NULL. */
 void dial_cancel(struct dial *d);
 
-/* Is the name still looked up? That goes on after dial_cancel. */
+/* Returns true while the host name is being resolved. The lookup thread keeps running after dial_cancel. */
 bool dial_is_resolving(const struct dial *d);
 
-/* An error of the system in the way of a sentence: "connection refused". Valid while the process lives. */
+/* Returns a static description of an errno value for use inside a message, such as "connection refused". */
 const char *dial_reason(int os_errno);
 
 #endif

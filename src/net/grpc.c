@@ -1,17 +1,17 @@
-/* gRPC's calls on HTTP/2 (grpc's PROTOCOL-HTTP2.md), by nghttp2.
+/* gRPC calls over HTTP/2 (PROTOCOL-HTTP2.md in the gRPC repository), implemented with nghttp2.
  *
- * The happy path: a call is a stream of its own. Its request is one message with five bytes before it; the answer's
- * bytes are gathered in the call; trailers with grpc-status end it.
+ * Each call is one stream. The request is a single message with a five-byte prefix. The response is buffered in the
+ * call, and trailers with grpc-status end it.
  *
- *     grpc_call ──► nghttp2 ──► out ──► socket
- *     socket ──► bytes ──► nghttp2 ──► on_header, on_data, on_frame ──► news ──► grpc_tell ──► handler
+ *     grpc_call ──► nghttp2 ──► output buffer ──► socket
+ *     socket ──► nghttp2 ──► on_header, on_data, on_frame ──► ready list ──► grpc_dispatch ──► handler
  *
- * nghttp2 must not be entered from its own callbacks, and handlers do what they like; so callbacks only take notes, and
- * handlers are told when nghttp2 has returned.
+ * nghttp2 must not be re-entered from its own callbacks, but handlers may call any function. The nghttp2 callbacks
+ * therefore only record events, and the handlers run after nghttp2 has returned.
  *
- * What can go wrong: a server that is none of gRPC's (an HTTP status, no grpc-status) ends its calls with words that
- * say so. A server that goes says which calls it will still answer; the others it has not looked at. Answers without
- * end are cut by hold_max, which counts what has come, not what was announced. */
+ * A response without grpc-status, as from a plain HTTP server, fails the call with an explanatory message. A GOAWAY
+ * frame identifies the calls that the server will still complete; the others are unprocessed. buffer_max limits the
+ * response size by the bytes received, not by the announced length. */
 #include "net/grpc_private.h"
 
 #include <stdio.h>
@@ -21,21 +21,21 @@
 #include "base/ascii.h"
 #include "base/must.h"
 
-#define PREFIX       5          /* compressed or not, and the length of the message */
-#define STREAM_BYTES (4 << 20)  /* flow control: what a server may send ahead, of a call */
-#define WINDOW_BYTES (16 << 20) /* and of all */
+#define PREFIX       5          /* message prefix: compression flag and 32-bit length */
+#define STREAM_BYTES (4 << 20)  /* flow control window of each stream */
+#define WINDOW_BYTES (16 << 20) /* flow control window of the connection */
 #define STATUS_NONE  (-1)
 
 struct grpc_call {
     struct list link; /* in grpc.calls */
-    struct list news; /* in grpc.news */
+    struct list news; /* in grpc.ready */
     struct grpc *grpc;
     struct grpc_handler handler;
     ev_timer deadline;
     const uint8_t *message;
-    size_t len, n_sent; /* of the prefix and the message */
+    size_t len, n_sent; /* message length; bytes sent so far, including the prefix */
     int32_t stream;
-    bool is_stream, is_sent; /* is_sent: its headers have left, so the server may know it */
+    bool is_stream, is_sent; /* is_sent: the headers were sent, so the server may have seen the call */
     bool is_over, is_cancelled;
     bool is_unprocessed;
     int http_status, status;
@@ -43,7 +43,7 @@ struct grpc_call {
     struct buf in;
 };
 
-/* ── the life of a call ── */
+/* ── call lifecycle ── */
 
 static void call_free(struct grpc_call *c)
 {
@@ -61,7 +61,7 @@ static void call_news(struct grpc_call *c)
     list_push(&c->grpc->news, &c->news);
 }
 
-/* No more is wanted from the server; what it still sends finds no call. */
+/* Sends RST_STREAM and detaches the call from its stream, so that further frames from the server are ignored. */
 static void let_go(struct grpc_call *c, uint32_t code)
 {
     nghttp2_session *h2 = c->grpc->h2;
@@ -72,7 +72,7 @@ static void let_go(struct grpc_call *c, uint32_t code)
     c->stream = 0;
 }
 
-/* `why` may be NULL: the server has given one, or there is none. */
+/* Marks the call as finished and queues it for dispatch. A NULL `reason` keeps the server's message, if any. */
 static void call_over(struct grpc_call *c, int status, const char *why)
 {
     c->is_over = true;
@@ -113,9 +113,9 @@ void grpc_end_all(struct grpc *g)
     }
 }
 
-/* ── telling ── */
+/* ── dispatching to handlers ── */
 
-/* The next message in `in` from *at on; NULL: not complete, or not to be read (*status). */
+/* Returns the message at offset *at and advances *at. Returns NULL if it is incomplete, or invalid (sets *status). */
 static const uint8_t *next_message(const struct buf *in, size_t *at, size_t *len, int *status)
 {
     size_t left = in->len - *at;
@@ -124,7 +124,7 @@ static const uint8_t *next_message(const struct buf *in, size_t *at, size_t *len
     const uint8_t *p = in->data + *at;
     size_t announced = (size_t)p[1] << 24 | (size_t)p[2] << 16 | (size_t)p[3] << 8 | p[4];
     if (p[0] != 0) {
-        *status = GRPC_INTERNAL; /* compressed, which nobody asked for */
+        *status = GRPC_INTERNAL; /* The message is compressed, but compression was not negotiated. */
         return NULL;
     }
     if (left - PREFIX < announced)
@@ -211,14 +211,14 @@ void grpc_tell(struct grpc *g)
         destroy(g);
 }
 
-/* ── what nghttp2 tells ── */
+/* ── nghttp2 event callbacks ── */
 
 static struct grpc_call *call_of(nghttp2_session *h2, int32_t stream)
 {
     return nghttp2_session_get_stream_user_data(h2, stream);
 }
 
-/* grpc-message is percent-encoded; what is not printable does not get into texts for people. */
+/* Percent-decodes a grpc-message header and replaces control characters with spaces. */
 static void take_text(char out[ERR_TEXT_MAX], const uint8_t *text, size_t len)
 {
     size_t n = 0;
@@ -278,7 +278,7 @@ static int on_data(nghttp2_session *h2, uint8_t flags, int32_t stream, const uin
     return 0;
 }
 
-/* The server has ended the stream, properly. */
+/* Completes a call after the server has ended its stream normally. */
 static void answered(struct grpc_call *c)
 {
     char text[32];
@@ -313,7 +313,7 @@ static int on_frame(nghttp2_session *h2, const nghttp2_frame *frame, void *arg)
     return 0;
 }
 
-/* A stream that ended otherwise: the server refused or broke it off, or it said goodbye before it got there. */
+/* Fails a call whose stream closed abnormally: the server refused or reset it, or sent GOAWAY before processing it. */
 static int on_close(nghttp2_session *h2, int32_t stream, uint32_t code, void *arg)
 {
     struct grpc_call *c = call_of(h2, stream);
@@ -323,7 +323,7 @@ static int on_close(nghttp2_session *h2, int32_t stream, uint32_t code, void *ar
     snprintf(text, sizeof(text), "stream reset by the server: %s", nghttp2_http2_strerror(code));
     nghttp2_session_set_stream_user_data(h2, stream, NULL);
     c->stream = 0;
-    c->is_unprocessed = code == NGHTTP2_REFUSED_STREAM || !c->is_sent; /* RFC 9113, 8.7 */
+    c->is_unprocessed = code == NGHTTP2_REFUSED_STREAM || !c->is_sent; /* RFC 9113 section 8.7 */
     call_over(c, GRPC_UNAVAILABLE, text);
     return 0;
 }
@@ -336,7 +336,7 @@ static int on_sent(nghttp2_session *h2, const nghttp2_frame *frame, void *arg)
     return 0;
 }
 
-/* ── what nghttp2 sends ── */
+/* ── sending requests ── */
 
 static ssize_t read_request(nghttp2_session *h2, int32_t stream, uint8_t *out, size_t cap, uint32_t *flags,
                             nghttp2_data_source *source, void *arg)
@@ -360,7 +360,9 @@ static ssize_t read_request(nghttp2_session *h2, int32_t stream, uint8_t *out, s
     if (!c->is_stream)
         *flags |= NGHTTP2_DATA_FLAG_EOF;
     return n > 0 || !c->is_stream ? (ssize_t)n
-                                  : NGHTTP2_ERR_DEFERRED; /* a stream stays open, with nothing more to say */
+                                  /* A streaming call keeps its request side open, although it has no more data to
+                                   * send. */
+                                  : NGHTTP2_ERR_DEFERRED;
 }
 
 #define NV(name, value, flags)                                                                                         \
@@ -372,7 +374,8 @@ static ssize_t read_request(nghttp2_session *h2, int32_t stream, uint8_t *out, s
 static int submit(struct grpc *g, struct grpc_call *c, const struct grpc_request *r)
 {
     char timeout[16];
-    snprintf(timeout, sizeof(timeout), "%um", r->timeout_ms < 99999999 ? r->timeout_ms : 99999999); /* eight digits */
+    /* The grpc-timeout header allows at most eight digits. */
+    snprintf(timeout, sizeof(timeout), "%um", r->timeout_ms < 99999999 ? r->timeout_ms : 99999999);
     nghttp2_nv headers[8 + GRPC_HEADERS_MAX] = {
         NV(":method", "POST", KEPT), NV(":scheme", g->scheme, KEPT),
         NV(":path", r->path, KEPT),  NV(":authority", g->authority, KEPT),
@@ -386,7 +389,7 @@ static int submit(struct grpc *g, struct grpc_call *c, const struct grpc_request
         headers[n++] = (nghttp2_nv)NV(r->headers[i].name, r->headers[i].value, NGHTTP2_NV_FLAG_NONE);
     c->stream =
         nghttp2_submit_request(g->h2, NULL, headers, n, &(nghttp2_data_provider){.read_callback = read_request}, c);
-    if (nghttp2_session_get_next_stream_id(g->h2) > INT32_MAX) /* the last of a thousand million: a new connection */
+    if (nghttp2_session_get_next_stream_id(g->h2) > INT32_MAX) /* Stream IDs are exhausted: force a reconnect. */
         nghttp2_session_terminate_session(g->h2, NGHTTP2_NO_ERROR);
     return c->stream > 0 ? 0 : ERR_NOMEM;
 }
@@ -414,13 +417,13 @@ struct grpc_call *grpc_call(struct grpc *g, const struct grpc_request *r, const 
     }
     list_push(&g->calls, &c->link);
     if (r->timeout_ms != 0) {
-        ev_now_update(g->loop); /* relative to now, not to the beginning of a long turn */
+        ev_now_update(g->loop); /* libev's cached time may be stale after a long iteration */
         ev_timer_start(g->loop, &c->deadline);
     }
     return c;
 }
 
-/* ── the session ── */
+/* ── HTTP/2 session ── */
 
 int grpc_receive(struct grpc *g, const uint8_t *bytes, size_t len)
 {

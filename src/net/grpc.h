@@ -1,17 +1,16 @@
-/* gRPC to one server over one HTTP/2 connection, in the clear or with TLS, on a libev loop and without blocking.
+/* A non-blocking gRPC client on libev. It uses one HTTP/2 connection to one server, with or without TLS.
  *
- *     grpc_new ──► hooks.opened ──► concurrent grpc_calls ──► handler.ended of each ──► hooks.closed ──► grpc_free
+ *     grpc_new ──► opened() ──► concurrent grpc_calls ──► ended() for each call ──► closed() ──► grpc_free
  *
- * What it promises:
- *   - Every call ends once: by the server's answer, by its deadline, or with the connection.
- *   - `is_unprocessed` is only said where the server cannot have looked at the call: then it may be made again,
- *     whatever it does.
- *   - A server that is silent while calls wait for it is found out within some seconds (options.pings).
- *   - What is sent in a turn of the loop leaves with one write at its end.
- *   - A server can make it hold hold_max bytes and little more.
+ * Guarantees:
+ * - Every call ends exactly once: with the server's response, at its deadline, or when the connection closes.
+ * - `is_unprocessed` is set only if the server cannot have processed the call, so that a retry is always safe.
+ * - With options.pings, an unresponsive server is detected within a few seconds while calls are pending.
+ * - All output of an event loop iteration is sent with one write at its end.
+ * - A server cannot make the client buffer much more than buffer_max bytes.
  *
- * Handlers and hooks are called from the loop only, never from within a function of this header. They may call
- * everything here, grpc_free included. One thread. */
+ * Callbacks run only from the event loop, never from within a function of this header. They may call any of these
+ * functions, including grpc_free. Not thread-safe. */
 #ifndef NET_GRPC_H
 #define NET_GRPC_H
 
@@ -25,7 +24,7 @@
 
 #define GRPC_HOST_MAX 255
 
-enum grpc_status { /* those that a caller may want to know apart; the numbers are gRPC's */
+enum grpc_status { /* the standard gRPC status codes that callers need to distinguish */
                    GRPC_OK = 0,
                    GRPC_INVALID_ARGUMENT = 3,
                    GRPC_DEADLINE_EXCEEDED = 4,
@@ -41,68 +40,68 @@ enum grpc_status { /* those that a caller may want to know apart; the numbers ar
 };
 
 struct grpc;      /* a connection */
-struct grpc_call; /* gone when its handler.ended returns, or by grpc_cancel */
+struct grpc_call; /* freed when its handler.ended returns, or by grpc_cancel */
 
 struct grpc_options {
     struct ev_loop *loop;
-    const char *host; /* a name or an address, GRPC_HOST_MAX bytes at most; copied */
+    const char *host; /* host name or address of at most GRPC_HOST_MAX bytes; copied */
     uint16_t port;
-    struct tls *tls;         /* NULL: in the clear. Outlives the connection */
-    const char *server_name; /* whom the certificate is for; NULL: host */
-    uint32_t open_ms;        /* until the server has spoken */
-    size_t hold_max;         /* bytes of answers that are not complete, of all calls together */
-    bool pings;              /* for servers that allow one each 5 s, as etcd does; others hang up for that */
+    struct tls *tls;         /* NULL for plaintext; must outlive the connection */
+    const char *server_name; /* name expected in the server's certificate, or NULL to use `host` */
+    uint32_t open_ms;        /* timeout for connecting and receiving the server's SETTINGS frame */
+    size_t hold_max;         /* limit on the bytes of incomplete responses, summed over all calls */
+    bool pings; /* Send keepalive pings. The server must allow one every 5 s, as etcd does, or it will disconnect. */
 };
 
 struct grpc_hooks {
     void *arg;
     void (*opened)(void *arg);
-    /* Or never opened. Last of all; then grpc_free is due. ERR_LIMIT: this host lacked something; ERR_UNAVAILABLE: all
-     * else. */
+    /* The final callback: the connection has closed or could not be opened, and the owner must call grpc_free. `code`
+     * is ERR_LIMIT if this host ran out of resources, otherwise ERR_UNAVAILABLE. */
     void (*closed)(void *arg, int code, const char *why);
 };
 
-/* ERR_NOMEM, ERR_IO: no descriptor. */
+/* Starts connecting. Returns 0, ERR_NOMEM, or ERR_IO if no descriptor is available. */
 int grpc_new(const struct grpc_options *o, const struct grpc_hooks *hooks, struct grpc **out) MUST_CHECK;
-/* Hangs up. Calls go without a word. NULL is allowed. */
+/* Closes the connection and frees pending calls without invoking their handlers. Accepts NULL. */
 void grpc_free(struct grpc *g);
-/* Is the name of its host still looked up? That goes on after grpc_free. */
+/* Returns true while the host name is being resolved. The lookup thread keeps running after grpc_free. */
 bool grpc_is_resolving(const struct grpc *g);
-/* Takes new calls: it is open, and the server has not said that it goes. */
+/* Returns true if new calls can be made: the connection is open and the server has not sent GOAWAY. */
 bool grpc_is_ready(const struct grpc *g);
 
 struct grpc_header {
-    const char *name, *value; /* lower case; printable */
+    const char *name, *value; /* The name must be lower case, and the value printable. */
 };
 
 struct grpc_request {
-    const char *path;    /* "/package.Service/Method"; static */
-    const void *message; /* borrowed until the call is gone */
+    const char *path;    /* static string of the form "/package.Service/Method" */
+    const void *message; /* must stay valid until the call ends or is cancelled */
     size_t len;
-    const struct grpc_header *headers; /* copied */
-    size_t n_headers;                  /* GRPC_HEADERS_MAX at most */
-    uint32_t timeout_ms;               /* 0: none */
-    bool is_stream;                    /* the server sends any number of messages, until one side ends it */
+    const struct grpc_header *headers; /* additional request headers; copied */
+    size_t n_headers;                  /* at most GRPC_HEADERS_MAX */
+    uint32_t timeout_ms;               /* 0 for no timeout */
+    bool is_stream;                    /* The server streams messages until either side ends the call. */
 };
 #define GRPC_HEADERS_MAX 2
 
 struct grpc_end {
-    int status;      /* enum grpc_status, or another of gRPC's */
-    const char *why; /* one line for people; "" if status is GRPC_OK */
+    int status;      /* gRPC status code, not necessarily one listed in enum grpc_status */
+    const char *why; /* one-line error message; empty if status is GRPC_OK */
     bool is_unprocessed;
-    const uint8_t *answer; /* the message of a call that is no stream; NULL unless status is GRPC_OK */
+    const uint8_t *answer; /* response message of a unary call; NULL unless status is GRPC_OK */
     size_t len;
 };
 
 struct grpc_handler {
     void *arg;
-    void (*message)(void *arg, const uint8_t *message, size_t len); /* of a stream; others do not need it */
+    void (*message)(void *arg, const uint8_t *message, size_t len); /* required only for streaming calls */
     void (*ended)(void *arg, const struct grpc_end *end);
 };
 
-/* The connection must be ready. NULL: no memory. */
+/* Starts a call. Requires grpc_is_ready(). Returns NULL if out of memory. */
 struct grpc_call *grpc_call(struct grpc *g, const struct grpc_request *r, const struct grpc_handler *h);
-/* Nothing more is heard of it; the server is told. */
+/* Cancels and frees a call, and resets its stream. Its handler is not called again. */
 void grpc_cancel(struct grpc_call *c);
 
 #endif

@@ -1,4 +1,4 @@
-/* Between grpc.c, which knows calls and frames, and grpc_wire.c, which knows sockets and time. */
+/* State shared by grpc.c, which handles calls and frames, and grpc_wire.c, which handles the socket and timers. */
 #ifndef NET_GRPC_PRIVATE_H
 #define NET_GRPC_PRIVATE_H
 
@@ -14,44 +14,45 @@ enum grpc_state { GRPC_OPENING, GRPC_OPEN, GRPC_CLOSED };
 struct grpc {
     struct ev_loop *loop;
     struct grpc_hooks hooks;
-    enum grpc_state state, told; /* told: what the hooks know */
-    int code;                    /* GRPC_CLOSED */
+    enum grpc_state state, told; /* current state, and the last state reported to the callbacks */
+    int code;                    /* ERR_* code, set in state GRPC_CLOSED */
     char why[ERR_TEXT_MAX];
 
-    /* grpc.c */
+    /* Managed by grpc.c. */
     nghttp2_session *h2;
     char authority[GRPC_HOST_MAX + 8];
     const char *scheme;
-    struct list calls, news;   /* all that are not over; those with something to tell */
-    struct grpc_call *telling; /* whose handler runs */
+    struct list calls, news;   /* unfinished calls; calls with events to dispatch */
+    struct grpc_call *telling; /* the call whose handler is running, or NULL */
     size_t held, hold_max;
-    bool is_telling, is_freed; /* freed from within a handler or hook: it goes when that returns */
-    bool has_answered;         /* since the last ping: the next one is not counted against us */
+    bool is_telling, is_freed; /* is_freed: a callback called grpc_free, which is deferred until it returns */
+    bool has_answered;         /* The server sent a response since the last ping, so it permits another ping. */
 
-    /* grpc_wire.c */
+    /* Managed by grpc_wire.c. */
     struct dial *dial;
     struct tls *tls;
     struct tls_conn *secure;
     char *server_name;
     ev_io io; /* its fd is -1 while there is no socket */
     ev_prepare flush;
-    ev_timer timer; /* until opened; then repeats, to look at the silence, if pings are wanted; then the end */
+    ev_timer timer; /* connect timeout, then the periodic keepalive check, and finally the deferred close report */
     struct buf out;
-    size_t out_at; /* sent of `out` */
+    size_t out_at; /* number of bytes of `out` already sent */
     bool is_blocked;
     uint64_t heard_ms, pinged_ms;
 };
 
-/* grpc.c */
-/* Bytes from the server. ERR_FORMAT: it does not speak HTTP/2. */
+/* ── grpc.c ── */
+/* Processes bytes received from the server. Returns 0, or ERR_FORMAT if they are not valid HTTP/2. */
 int grpc_receive(struct grpc *g, const uint8_t *bytes, size_t len) MUST_CHECK;
-/* Tells handlers and hooks what is new. The last thing a callback of the loop does: `g` may be gone then. */
+/* Delivers pending events to the handlers and callbacks. May free `g`, so a libev callback must call it last. */
 void grpc_tell(struct grpc *g);
-/* The connection is gone: all calls end. */
+/* Fails all pending calls after the connection has closed. */
 void grpc_end_all(struct grpc *g);
 
-/* grpc_wire.c */
-int grpc_wire_start(struct grpc *g, const struct grpc_options *o) MUST_CHECK; /* the first of all; ERR_NOMEM, ERR_IO */
-void grpc_wire_stop(struct grpc *g);                                          /* also after a start that failed */
+/* ── grpc_wire.c ── */
+/* Initializes the watchers and starts connecting; must be called first. Returns 0, ERR_NOMEM or ERR_IO. */
+int grpc_wire_start(struct grpc *g, const struct grpc_options *o) MUST_CHECK;
+void grpc_wire_stop(struct grpc *g); /* closes the connection; also required after a failed grpc_wire_start */
 
 #endif

@@ -1,16 +1,15 @@
-/* The socket of a gRPC connection, and its clock.
+/* The socket and timers of a gRPC connection.
  *
- * The happy path: dial, TLS if it is wanted, HTTP/2's greeting; the server's own greeting opens the connection. From
- * then on each turn of the loop reads what has come, and its end writes all that the turn has made, in one piece. The
- * `prepare` watcher for that has the lowest priority, so that it comes after all others that may make calls.
+ * The client connects, optionally starts TLS and sends the HTTP/2 preface. The connection is open when the server's
+ * preface arrives. Each event loop iteration then reads the available input, and a `prepare` watcher writes all its
+ * output at once. That watcher has the lowest priority, so it runs after all others that may start calls.
  *
- * What can go wrong: a host that is gone sends nothing, and a stopped process neither, but its kernel takes what we
- * send. So a connection with calls on it that has been silent for a second is asked by a ping, and given up if that is
- * not answered. gRPC's servers count pings: etcd allows one each 5 s, and one more after each answer that it gave; a
- * third one too many, and it hangs up.
+ * A dead host sends nothing, and the kernel of a suspended process still accepts our data. If calls are pending and
+ * nothing arrives for a second, the client therefore sends a ping, and closes the connection if there is no reply. gRPC
+ * servers limit pings: etcd allows one every 5 s plus one after each response, and disconnects at the third violation.
  *
- * An end that shows while writing is told by a timer: at the end of a turn everybody else has done his work, and nobody
- * would look at what a handler does then. */
+ * A failure detected while writing is reported by a timer in the next iteration. At the end of the current one, the
+ * other components have already run and would not process the work that a handler creates. */
 #include "net/grpc_private.h"
 
 #include <errno.h>
@@ -22,16 +21,16 @@
 
 #include "base/io/clock.h"
 
-#define READ_BYTES  65536     /* more than a record of TLS has */
-#define READS       4         /* in a turn of the loop */
-#define WRITE_BYTES (1 << 18) /* gathered before they are written */
-#define LOOK_S      0.5       /* between looks at the silence */
-#define SILENT_MS   1000      /* then it is asked */
-#define ANSWER_MS   2000      /* then it is given up */
-#define APART_MS    5500      /* pings without an answer to a call between them */
-#define IO_PRIORITY 1         /* answers before deadlines: after a pause of this process both are due */
+#define READ_BYTES  65536     /* larger than a TLS record */
+#define READS       4         /* maximum reads per event loop iteration */
+#define WRITE_BYTES (1 << 18) /* output collected for one write */
+#define LOOK_S      0.5       /* interval between keepalive checks */
+#define SILENT_MS   1000      /* time without input before a ping is sent */
+#define ANSWER_MS   2000      /* time to wait for a ping reply before closing the connection */
+#define APART_MS    5500      /* minimum interval between pings unless a response arrives in between */
+#define IO_PRIORITY 1         /* Read responses before firing timeouts; both are due after a process stall. */
 
-/* ── the end ── */
+/* ── closing ── */
 
 static void hang_up(struct grpc *g)
 {
@@ -47,7 +46,7 @@ static void hang_up(struct grpc *g)
     g->io.fd = -1;
 }
 
-/* Hangs up, and has it told from the loop. The first reason stays. */
+/* Closes the connection and schedules the callbacks on the event loop. Only the first failure is recorded. */
 static void fail(struct grpc *g, int code, const char *why)
 {
     if (g->state == GRPC_CLOSED)
@@ -61,7 +60,7 @@ static void fail(struct grpc *g, int code, const char *why)
     ev_timer_start(g->loop, &g->timer);
 }
 
-/* ── bytes ── */
+/* ── socket I/O ── */
 
 static ssize_t get(struct grpc *g, uint8_t *to, size_t cap, struct err *e)
 {
@@ -85,7 +84,7 @@ static ssize_t put(struct grpc *g, const uint8_t *from, size_t len, struct err *
     return errno == EAGAIN || errno == EINTR ? 0 : err_set(e, ERR_IO, "%s", dial_reason(errno));
 }
 
-/* Reading goes on always; writing is waited for while the socket is full. */
+/* Always watches the socket for reading, and also for writing while the send buffer is full. */
 static void set_interest(struct grpc *g)
 {
     bool wants_write = g->secure != NULL ? tls_wants_write(g->secure) : g->is_blocked;
@@ -97,9 +96,9 @@ static void set_interest(struct grpc *g)
     ev_io_start(g->loop, &g->io);
 }
 
-/* Flow control bounds only the bytes of answers: a server may send other frames without end, and everybody else has his
- * turn in spite of that. The socket tells of the rest, because OpenSSL takes one record from it at a time, and gives
- * all of it. */
+/* Reads at most READS times, so that a server cannot monopolize the event loop with frames that flow control does not
+ * cover. Remaining input keeps the socket readable, because OpenSSL reads one record at a time and returns all of
+ * it. */
 static void receive(struct grpc *g)
 {
     uint8_t bytes[READ_BYTES];
@@ -116,11 +115,11 @@ static void receive(struct grpc *g)
         if (grpc_receive(g, bytes, (size_t)n) != 0)
             fail(g, ERR_UNAVAILABLE, "the server does not support HTTP/2");
         if (g->secure == NULL && (size_t)n < sizeof(bytes))
-            break; /* that was all: saves the call that would say so */
+            break; /* A short read has drained the socket, so skip the recv that would return EAGAIN. */
     }
 }
 
-/* Takes from nghttp2 what there is, up to WRITE_BYTES. */
+/* Collects pending output from nghttp2, up to about WRITE_BYTES. Returns false on error. */
 static bool gather(struct grpc *g)
 {
     const uint8_t *bytes;
@@ -164,7 +163,7 @@ static void flush(struct grpc *g)
 static void on_io(struct ev_loop *loop, ev_io *io, int events)
 {
     struct grpc *g = io->data;
-    g->is_blocked = false; /* TLS may have waited for either */
+    g->is_blocked = false; /* A blocked TLS write may be waiting for either readability or writability. */
     receive(g);
     grpc_tell(g);
 }
@@ -176,13 +175,13 @@ static void on_prepare(struct ev_loop *loop, ev_prepare *prepare, int events)
         flush(g);
 }
 
-/* While calls wait and nothing comes. */
+/* Pings the server if calls are pending and nothing arrives, and fails the connection if the ping times out. */
 static void look_at_silence(struct grpc *g)
 {
     uint64_t now_ms = clock_mono_ms();
     bool is_asked = g->pinged_ms > g->heard_ms;
     if (list_is_empty(&g->calls))
-        g->heard_ms = now_ms; /* nobody waits */
+        g->heard_ms = now_ms; /* Idle time does not count while no call is pending. */
     else if (is_asked && now_ms - g->pinged_ms >= ANSWER_MS)
         fail(g, ERR_UNAVAILABLE, "silent");
     else if (!is_asked && now_ms - g->heard_ms >= SILENT_MS && (g->has_answered || now_ms - g->pinged_ms >= APART_MS) &&
@@ -232,7 +231,7 @@ int grpc_wire_start(struct grpc *g, const struct grpc_options *o)
     g->server_name = strdup(o->server_name != NULL ? o->server_name : o->host);
     if (g->server_name == NULL)
         return ERR_NOMEM;
-    ev_now_update(g->loop); /* relative to now, not to the beginning of a long turn */
+    ev_now_update(g->loop); /* libev's cached time may be stale after a long iteration */
     ev_timer_start(g->loop, &g->timer);
     return dial_start(g->loop, o->host, o->port, o->open_ms, on_dialled, g, &g->dial);
 }

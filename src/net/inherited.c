@@ -1,5 +1,5 @@
-/* The protocol of socket activation is that of sd_listen_fds(3), without its library: descriptors from 3 on, their
- * number in the environment. The names that systemd gives them are not needed: an address says more. */
+/* Implements sd_listen_fds(3) without libsystemd: the descriptors start at 3, and the environment holds their count.
+ * $LISTEN_FDNAMES is ignored, because sockets are identified by address. */
 #include "config.h" /* _GNU_SOURCE */
 
 #include "net/inherited.h"
@@ -35,13 +35,13 @@ int given_by_manager(struct given *g)
     int rc = 0, n = pid != NULL && count != NULL && strtol(pid, NULL, 10) == getpid() ? atoi(count) : 0;
     for (int fd = FIRST_FD; rc == 0 && fd < FIRST_FD + n && fcntl(fd, F_SETFD, FD_CLOEXEC) == 0; fd++)
         rc = given_add(g, fd, SOCKET_IS_LENT);
-    unsetenv("LISTEN_PID"); /* they are not for check scripts */
+    unsetenv("LISTEN_PID"); /* Child processes must not see these variables. */
     unsetenv("LISTEN_FDS");
     unsetenv("LISTEN_FDNAMES");
     return rc;
 }
 
-/* Where it is bound; false: it is no socket that the configuration could name. */
+/* Gets the address that `fd` is bound to. Returns false unless it is an IPv4, IPv6 or Unix socket. */
 static bool find_address(int fd, struct config_listen *out)
 {
     struct sockaddr_storage addr;

@@ -1,6 +1,5 @@
-/* Listening sockets that somebody else has opened for this process: the service manager (systemd's socket activation),
- * or the server that this one replaces. They are found by their addresses, so that the configuration alone says what
- * each is for. Before threads start. */
+/* Listening sockets inherited from systemd (socket activation) or from the old process in a graceful upgrade. They are
+ * matched by address, so only the configuration determines their purpose. Use before starting threads. */
 #ifndef NET_INHERITED_H
 #define NET_INHERITED_H
 
@@ -9,30 +8,30 @@
 #include "base/err.h"
 #include "config/config.h"
 
-/* Who removes the file of a Unix socket in the end. */
+/* Determines which process removes the file of a Unix socket at shutdown. */
 enum socket_owner {
     SOCKET_IS_OURS,
-    SOCKET_IS_INHERITED, /* ours as soon as the server that it is of has gone */
-    SOCKET_IS_LENT,      /* by the service manager */
+    SOCKET_IS_INHERITED, /* owned by the other process of an upgrade; becomes ours when we take over */
+    SOCKET_IS_LENT,      /* owned by the service manager */
 };
 
 struct given_socket {
-    int fd; /* -1: taken */
+    int fd; /* -1 after inherited_take has returned it */
     enum socket_owner owner;
 };
 
-struct given { /* zeroed: none */
+struct given { /* A zeroed struct is an empty set. */
     struct given_socket *sockets;
     size_t n;
 };
 
-/* Owns `fd` in any case. ERR_NOMEM. */
+/* Adds a socket. Takes ownership of `fd`, even on failure. Returns 0 or ERR_NOMEM. */
 int given_add(struct given *g, int fd, enum socket_owner owner) MUST_CHECK;
-/* Those that $LISTEN_FDS counts, if $LISTEN_PID is this process. ERR_NOMEM. */
+/* Adds the sockets announced in $LISTEN_FDS, if $LISTEN_PID is this process. Returns 0 or ERR_NOMEM. */
 int given_by_manager(struct given *g) MUST_CHECK;
-/* One that is bound there, and the caller's from now on; -1: none. `owner` may be NULL. */
+/* Removes and returns a socket bound to `at`, or -1 if there is none. The caller owns it. `owner` may be NULL. */
 int given_take(struct given *g, const struct config_listen *at, int socktype, enum socket_owner *owner);
-/* Closes what nobody has taken, and says so in the log. */
+/* Closes the unclaimed sockets, logs a warning for each, and frees the set. */
 void given_close(struct given *g);
 
 #endif

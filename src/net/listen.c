@@ -1,12 +1,11 @@
-/* Listening sockets: opened once, before privileges are dropped, so that all that can fail about addresses fails at
- * start with a text that says what to do.
+/* Listening sockets are opened once, before privileges are dropped, so that address errors appear at startup. The
+ * message suggests a fix if the port is in use or privileged, or if the address is not local.
  *
- * The DNS sockets of all workers share a port by SO_REUSEPORT. The first socket of each kind is bound without that
- * option, which fails if anybody else has the port, and gets it afterwards, so that the others may join.
+ * The DNS sockets of all workers share a port through SO_REUSEPORT. The first UDP and TCP sockets are bound without
+ * that option, which fails if another process has the port. The option is set afterwards, so that the others can join.
  *
- * What can go wrong: the port is taken, or needs a capability, or the address is not on this machine (each has its
- * hint); a port that the kernel chose for UDP is taken for TCP (another is tried); a Unix socket file is there (it is
- * replaced only if nobody answers on it). */
+ * If a port that the kernel assigned for UDP is in use for TCP, another is tried. An existing Unix socket file is
+ * replaced only if it refuses connections. */
 #include "config.h" /* _GNU_SOURCE */
 
 #include "net/listen.h"
@@ -23,8 +22,8 @@
 #include <unistd.h>
 
 #define BACKLOG    1024
-#define UDP_BUFFER (1024 * 1024) /* asked for; the kernel gives at most net.core.rmem_max */
-#define PORT_TRIES 32            /* of ports that the kernel chose */
+#define UDP_BUFFER (1024 * 1024) /* requested buffer size; the kernel caps it at net.core.rmem_max */
+#define PORT_TRIES 32            /* attempts to get an ephemeral port that is free for UDP and TCP */
 
 enum sharing { ALONE, SHARED };
 
@@ -69,7 +68,7 @@ bool listen_is_wildcard(const struct config_listen *at)
     return !at->is_unix && memcmp(at->address, any, at->is_v6 ? 16 : 4) == 0;
 }
 
-/* What a person can do about it; "" if the error says it all. */
+/* Returns advice to append to the error message, or "" if there is none. */
 static const char *hint(const struct config_listen *at, int error)
 {
     if (error == EACCES && !at->is_unix && at->port < 1024)
@@ -100,8 +99,8 @@ static int set_int(int fd, int level, int name, int value)
     return setsockopt(fd, level, name, &value, sizeof(value));
 }
 
-/* Answers keep to 1232 bytes, so no path has to cut them. For IPv4 DF says that none may (RFC 9715 section 3.1), and
- * spares the kernel the choice of an id for fragments. Nobody's ICMP is believed that claims a smaller MTU. */
+/* Responses are limited to 1232 bytes, so they need no fragmentation. For IPv4, the DF bit forbids it (RFC 9715 section
+ * 3.1) and saves the kernel from generating a fragment ID. ICMP messages that claim a smaller MTU are ignored. */
 static int set_udp_options(int fd, const struct config_listen *at)
 {
     (void)set_int(fd, SOL_SOCKET, SO_RCVBUF, UDP_BUFFER);
@@ -125,7 +124,7 @@ static int learn_port(struct config_listen *at, int fd)
     return 0;
 }
 
-/* Opens and binds, without listening. Returns 0, or -1 with errno; *fd is open then if it is not negative. */
+/* Opens and binds a socket without listening. Returns 0, or -1 with errno set; the caller then closes *fd if >= 0. */
 static int open_inet(struct config_listen *at, int socktype, enum sharing sharing, int *fd)
 {
     struct listen_address where;
@@ -140,19 +139,19 @@ static int open_inet(struct config_listen *at, int socktype, enum sharing sharin
     return at->port == 0 ? learn_port(at, *fd) : 0;
 }
 
-/* True if somebody accepts connections there. */
+/* Returns true if a process is listening on the Unix socket. */
 static bool is_answered(const struct listen_address *where)
 {
     int fd = socket(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
     if (fd < 0)
-        return true; /* nobody knows: keep the file */
+        return true; /* The check is impossible, so assume that the socket is in use. */
     bool is = connect(fd, (const struct sockaddr *)&where->addr, where->len) == 0 || errno != ECONNREFUSED;
     close(fd);
     return is;
 }
 
-/* For everybody to connect to. The mode is there from the beginning: a chmod by root could meet another file by then,
- * if the folder is somebody else's. */
+/* Binds a Unix socket that all users can connect to. Uses the umask instead of a later chmod, because the directory's
+ * owner could swap the file before root changes its mode. */
 static int bind_unix(int fd, const struct listen_address *where)
 {
     mode_t mask = umask(0111);
@@ -196,7 +195,8 @@ static int make_plain(int fd)
     return flags < 0 || fcntl(fd, F_SETFL, flags | O_NONBLOCK) != 0 || fcntl(fd, F_SETFD, FD_CLOEXEC) != 0 ? -1 : 0;
 }
 
-/* [::] that takes IPv4, too: those clients would have addresses that no list of networks knows. */
+/* Returns true for a [::] socket that also accepts IPv4. Its IPv4-mapped clients would not match configured
+ * networks. */
 static bool is_dual(const struct config_listen *at, int fd)
 {
     int is_v6_only = 1;
@@ -223,7 +223,7 @@ void listen_close(const struct config_listen *at, int fd)
         return;
     close(fd);
     if (at->is_unix)
-        (void)unlink(at->path); /* without the right to do so the next start replaces it */
+        (void)unlink(at->path); /* If this is not permitted, the next start replaces the stale file. */
 }
 
 /* ── a port shared by the workers ── */
@@ -239,7 +239,7 @@ void listen_close_pairs(struct listen_pair *pairs, unsigned n)
     }
 }
 
-/* The first pair, alone on its port. ERR_MORE: the kernel's choice for UDP is taken for TCP, try again. */
+/* Binds the first pair exclusively. Returns ERR_MORE (retry) if the port assigned for UDP is in use for TCP. */
 static int open_first(struct config_listen *at, struct listen_pair *pair, struct err *e)
 {
     bool is_chosen = at->port == 0;
@@ -261,7 +261,7 @@ static int open_first(struct config_listen *at, struct listen_pair *pair, struct
     return 0;
 }
 
-/* Neither kind is there yet: the kernel may have to choose a port that is free for both. */
+/* Opens the first pair when no socket is inherited. With port 0, retries until a port is free for UDP and TCP. */
 static int open_new(struct config_listen *at, struct listen_pair *pair, struct err *e)
 {
     int rc = ERR_MORE;
@@ -273,11 +273,11 @@ static int open_new(struct config_listen *at, struct listen_pair *pair, struct e
 static int adopt(const struct config_listen *at, int socktype, int fd, struct err *e)
 {
     int rc = fd >= 0 ? listen_adopt(at, socktype, fd, e) : 0;
-    (void)set_int(fd, SOL_SOCKET, SO_REUSEPORT, 1); /* others may join it */
+    (void)set_int(fd, SOL_SOCKET, SO_REUSEPORT, 1); /* lets the other workers bind the same port */
     return rc;
 }
 
-/* Beside `first`, which is there; or alone if that is -1. */
+/* Opens *fd if it is missing: in the SO_REUSEPORT group of `first`, or exclusively if `first` is -1. */
 static int open_another(struct config_listen *at, int socktype, int first, int *fd, struct err *e)
 {
     if (*fd >= 0)

@@ -1,4 +1,4 @@
-/* Asks the kernel and a file that others write: DHCP clients, systemd-resolved, people. */
+/* The data comes from the kernel and from files that DHCP clients, systemd-resolved or administrators may rewrite. */
 #include "config.h" /* _GNU_SOURCE */
 
 #include "net/netconf.h"
@@ -14,9 +14,9 @@
 #include "base/hash.h"
 #include "dns/resolv_conf.h"
 
-#define RESOLVED_FILE "/run/systemd/resolve/resolv.conf" /* whom systemd-resolved asks */
+#define RESOLVED_FILE "/run/systemd/resolve/resolv.conf" /* lists the upstreams of systemd-resolved */
 
-/* The bytes of an address of either family; NULL: another family. */
+/* Returns the bytes of an IPv4 or IPv6 address, or NULL for any other family. */
 static const uint8_t *bytes_of(const struct sockaddr *a)
 {
     if (a == NULL || (a->sa_family != AF_INET && a->sa_family != AF_INET6))
@@ -45,8 +45,8 @@ int host_networks(void (*each)(void *arg, const struct config_network *network, 
     return 0;
 }
 
-/* The order does not matter. Each container that starts brings a link-local address, of the same network as all
- * others. */
+/* Adds an address to an order-independent hash. IPv6 link-local addresses are skipped, because every new container adds
+ * one and they all belong to the same network. */
 static void add_to_digest(void *digest, const struct config_network *network, const uint8_t *address)
 {
     bool is_link_local = network->is_v6 && address[0] == 0xfe && (address[1] & 0xc0) == 0x80;
@@ -82,14 +82,14 @@ static int read_name_servers(const char *path, struct forward_server *out, size_
     return is_read ? (int)n : ERR_IO;
 }
 
-/* 127.0.0.53, systemd-resolved's own address. */
+/* Returns true for 127.0.0.53, the stub listener of systemd-resolved. */
 static bool is_resolved(const struct forward_server *s)
 {
     return !s->is_v6 && memcmp(s->address, (const uint8_t[]){127, 0, 0, 53}, 4) == 0;
 }
 
-/* systemd-resolved sends our domains here, and at the same time many other names: with it as upstream they would go in
- * circles. */
+/* systemd-resolved is bypassed because it sends us queries for many names besides our domains. Using it as an upstream
+ * would create a forwarding loop. */
 int host_name_servers(const char *path, struct forward_server *out, size_t cap)
 {
     int n = read_name_servers(path, out, cap);

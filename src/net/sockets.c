@@ -1,4 +1,4 @@
-/* Opens what the configuration names, in its order; the first failure closes what is open. */
+/* Opens the configured listeners in order. The first failure closes those that are already open. */
 #include "config.h" /* _GNU_SOURCE */
 
 #include "net/sockets.h"
@@ -9,7 +9,7 @@
 
 #include "sys/mkdir.h"
 
-/* Room for one more pair; its sockets are -1. */
+/* Appends a socket pair for DNS address `i`, with both descriptors set to -1. */
 static int add_pair(struct sockets *s, size_t i)
 {
     struct listen_pair *more = reallocarray(s->pairs[i], s->n_pairs[i] + 1, sizeof(*more));
@@ -20,7 +20,7 @@ static int add_pair(struct sockets *s, size_t i)
     return 0;
 }
 
-/* One pair for each worker at least, and all that is given for the address. */
+/* Allocates at least one pair per worker for DNS address `i`, and claims all inherited sockets bound to it. */
 static int make_pairs(struct sockets *s, size_t i, unsigned n_workers, struct given *given)
 {
     for (unsigned k = 0;; k++) {
@@ -86,7 +86,7 @@ static void close_list(struct socket_list *s)
             listen_close(&s->at[i], s->fds[i]);
         else if (s->fds[i] >= 0)
             close(s->fds[i]);
-    for (size_t i = 0; i < s->n; i++) /* two sockets may be in one folder: when both are gone */
+    for (size_t i = 0; i < s->n; i++) /* Remove directories last, because several sockets may share one. */
         if (s->has_made_folder[i])
             folder_remove(s->at[i].path);
 }

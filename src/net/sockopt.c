@@ -1,4 +1,4 @@
-/* Options that are the same on accepted and on made connections. */
+/* Socket options common to incoming and outgoing connections. */
 #include "net/sockopt.h"
 
 #include <netinet/tcp.h>

@@ -8,8 +8,7 @@
 /* Size in bytes of the ancillary data that holds a datagram's local address. Requires _GNU_SOURCE. */
 #define PKTINFO_CONTROL_MAX CMSG_SPACE(sizeof(struct in6_pktinfo))
 
-/* No delay for small messages, and a peer whose machine died is noticed within two minutes. Harmless on a Unix socket.
- */
+/* Enables TCP_NODELAY, and keepalives that detect a dead peer within two minutes. Harmless on a Unix socket. */
 void tune_connection(int fd);
 
 #endif

@@ -1,12 +1,9 @@
-/* TLS through OpenSSL.
+/* One SSL_CTX holds the trusted CAs and the client certificate, and each connection has its own SSL object. SSL_read
+ * and SSL_write perform the handshake implicitly. An untrusted or mismatched certificate fails the connection with
+ * OpenSSL's error message. Each new connection reloads the files if their modification time or size has changed.
  *
- * The happy path: one SSL_CTX holds trust and certificate, each connection has an SSL on its socket, and SSL_read and
- * SSL_write make the handshake on their way.
- *
- * What can go wrong: a certificate that is not trusted or is somebody else's ends the connection with OpenSSL's words
- * for it. Files may change while the process runs; they are looked at for each connection, and read if a date or size
- * differs. OpenSSL writes with write(2), so the process must ignore SIGPIPE. Its queue of errors belongs to the thread:
- * it is emptied before each call, or an old error would be taken for a new one. */
+ * OpenSSL uses write(2), so the process must ignore SIGPIPE. Its per-thread error queue is cleared before each call, so
+ * that an old error is not mistaken for a new one. */
 #include "config.h" /* _GNU_SOURCE */
 #include "net/tls.h"
 
@@ -29,7 +26,7 @@ struct tls {
     SSL_CTX *ctx;
     bool is_insecure;
     struct {
-        char *path; /* NULL: none */
+        char *path; /* NULL if this file is not configured */
         struct timespec changed;
         off_t size;
     } files[FILES];
@@ -64,7 +61,7 @@ static const char *reason(void)
     return text != NULL ? text : "unknown TLS error";
 }
 
-/* The first of the files that is wrong, or FILES. */
+/* Loads the files into `ctx`. Returns the index of the first invalid file, or FILES on success. */
 static int fill(SSL_CTX *ctx, const struct tls *t)
 {
     const char *ca = t->files[FILE_CA].path, *cert = t->files[FILE_CERT].path, *key = t->files[FILE_KEY].path;
@@ -157,7 +154,7 @@ static bool expect(SSL *ssl, const char *name)
     unsigned char address[16];
     if (inet_pton(AF_INET, name, address) == 1 || inet_pton(AF_INET6, name, address) == 1)
         return X509_VERIFY_PARAM_set1_ip_asc(SSL_get0_param(ssl), name) == 1;
-    /* What SSL_set_tlsext_host_name does, which drops a const. */
+    /* Sets the SNI name. The SSL_set_tlsext_host_name macro is expanded by hand, because it casts away const. */
     return SSL_ctrl(ssl, SSL_CTRL_SET_TLSEXT_HOSTNAME, TLSEXT_NAMETYPE_host_name, (void *)(uintptr_t)name) == 1 &&
            SSL_set1_host(ssl, name) == 1;
 }
@@ -190,13 +187,13 @@ void tls_close(struct tls_conn *c)
     if (c == NULL)
         return;
     if (c->ssl != NULL && SSL_is_init_finished(c->ssl))
-        SSL_shutdown(c->ssl); /* says so to the server; its answer is not waited for */
+        SSL_shutdown(c->ssl); /* sends close_notify without waiting for the server's reply */
     ERR_clear_error();
     SSL_free(c->ssl);
     free(c);
 }
 
-/* What a call that gave no bytes means. */
+/* Converts an unsuccessful SSL read or write to 0 (retry later) or an error code. */
 static ssize_t explain(struct tls_conn *c, int rc, int os_errno, struct err *e)
 {
     switch (SSL_get_error(c->ssl, rc)) {

@@ -1,5 +1,5 @@
-/* TLS to a server, on a connected non-blocking socket, through OpenSSL. Certificates are verified, by name too, unless
- * told otherwise. Version 1.2 or later; HTTP/2 is what is asked for (ALPN "h2"). */
+/* An OpenSSL client for connected non-blocking sockets. It requires TLS 1.2 or later and offers HTTP/2 (ALPN "h2"). The
+ * server's certificate and name are verified unless `is_insecure` is set. */
 #ifndef NET_TLS_H
 #define NET_TLS_H
 
@@ -10,35 +10,34 @@
 
 #include "base/err.h"
 
-struct tls_files {    /* PEM */
-    const char *ca;   /* who may sign the server's certificate; NULL: whom the system trusts */
-    const char *cert; /* our own, with its chain; NULL: none */
-    const char *key;  /* of that */
-    bool is_insecure; /* any certificate will do */
+struct tls_files {    /* paths of PEM files */
+    const char *ca;   /* trusted CA certificates, or NULL for the system trust store */
+    const char *cert; /* client certificate chain, or NULL */
+    const char *key;  /* private key of the client certificate */
+    bool is_insecure; /* Do not verify the server's certificate. */
 };
 
-struct tls; /* whom to trust, and who we are: for many connections */
+struct tls; /* trusted CAs and client certificate, shared by many connections */
 
-/* Copies the names. ERR_BADARG: a file is missing or wrong, and the text names it; ERR_NOMEM. */
+/* Loads the files and copies their paths. Returns 0, ERR_NOMEM, or ERR_BADARG if a file is missing or invalid. */
 int tls_new(const struct tls_files *files, struct tls **out, struct err *e) MUST_CHECK;
-void tls_free(struct tls *t); /* NULL is allowed */
+void tls_free(struct tls *t); /* accepts NULL */
 
-/* For those who make their connections themselves: a SSL_CTX of theirs trusts whom `t` does. Looks at the files as
- * tls_open. */
+/* Makes another SSL_CTX, such as libcurl's, use the trusted CAs of `t`. Reloads changed files, as tls_open does. */
 void tls_lend_trust(struct tls *t, void *ssl_ctx);
 
-/* When a certificate ends (wall clock); 0: that is none. */
+/* Returns a certificate's expiry time in microseconds since the Unix epoch, or 0 if `pem` is not a certificate. */
 uint64_t tls_certificate_ends_us(const char *pem);
 
 struct tls_conn;
 
-/* `name`: whom the certificate must be for, a host name or an address; copied. Reads the files again if they have
- * changed: a renewed certificate needs no restart; files that are wrong now are left alone, and the ones before hold.
- * ERR_NOMEM. The socket stays the caller's. */
+/* Starts TLS on `fd`, which the caller still owns. The server's certificate must match `name` (copied), a host name or
+ * an address. Changed files are reloaded first, so a renewed certificate needs no restart; if they are invalid, the
+ * previous contents stay in use. Returns 0 or ERR_NOMEM. */
 int tls_open(struct tls *t, int fd, const char *name, struct tls_conn **out) MUST_CHECK;
-void tls_close(struct tls_conn *c); /* NULL is allowed */
-/* Bytes; 0: not now, wait until the socket can be read, or written if tls_wants_write. ERR_IO: the connection is over,
- * `e` says why; ERR_MORE: the server has closed it as one should. The handshake happens on the way. */
+void tls_close(struct tls_conn *c); /* accepts NULL */
+/* Read or write data, performing the handshake as needed. Return the byte count, ERR_MORE if the server closed the
+ * connection cleanly, or ERR_IO. On 0, retry when the socket is readable, or writable if tls_wants_write() is true. */
 ssize_t tls_read(struct tls_conn *c, void *to, size_t cap, struct err *e) MUST_CHECK;
 ssize_t tls_write(struct tls_conn *c, const void *from, size_t len, struct err *e) MUST_CHECK;
 bool tls_wants_write(const struct tls_conn *c);

@@ -1,12 +1,12 @@
-/* From changes of the registry to notices.
+/* Turns registry changes into alert events.
  *
- * The happy path: an instance becomes critical. Its state says so (judge_state), nothing was wrong with it, so a
- * problem begins, and a notice is made; when it passes again the problem ends, and that notice knows since when it
- * lasted. A state that says nothing new makes no notice. A service is looked at with each change of one of its
- * instances.
+ * When an instance without an active alert fails, an alert is raised and an event is recorded. When the instance
+ * recovers, a second event resolves the alert. A change that leaves the alert as it was produces no event. Every
+ * instance change also re-evaluates the service.
  *
- * What can go wrong: there is no memory, or no place, for one problem more. Then it is counted, and told as a number.
- * If there is none for its end it stays, as unsure, until it is compared with the registry (notices_settle). */
+ * If a new alert cannot be stored (out of memory or table full), it appears in notifications only as a count. If a
+ * recovery cannot be stored, the alert is marked unverified until alert_tracker_verify compares it with the
+ * registry. */
 #include "notify/alert_event.h"
 
 #include <stdlib.h>
@@ -18,10 +18,10 @@
 struct notices {
     const struct registry *registry;
     struct problems problems;
-    struct alert_record **ring; /* `cap` entries, each a reference */
+    struct alert_record **ring; /* event history: a ring of `cap` counted references */
     uint32_t cap, first, n;
-    uint64_t last; /* number of the newest */
-    bool has_own;  /* not only what was restored */
+    uint64_t last; /* number of the newest event */
+    bool has_own;  /* this process has generated an event, in addition to any restored ones */
 };
 
 const char *notice_kind_name(enum notice_kind k)
@@ -97,7 +97,7 @@ static void remember(struct notices *n, struct alert_record *r)
 
 const struct notice *notices_after(const struct notices *n, uint64_t after)
 {
-    uint32_t low = 0, high = n->n; /* entries below `low` are not above `after`, those from `high` on are */
+    uint32_t low = 0, high = n->n; /* entries before `low` are <= after; entries from `high` on are > after */
     while (low < high) {
         uint32_t middle = low + (high - low) / 2;
         if (entry(n, middle)->number <= after)
@@ -128,17 +128,17 @@ uint64_t notices_before(const struct notices *n, uint32_t count)
     return count < n->n ? entry(n, n->n - count - 1)->number : 0;
 }
 
-/* ── one subject ── */
+/* ── raising and resolving alerts ── */
 
 struct news {
     struct notice notice;
-    struct description *desc; /* see struct alert_record */
-    bool is_quiet;            /* no news to anybody who follows the history */
-    bool has_lapsed;          /* the subject is not registered any more */
+    struct description *desc; /* becomes alert_record.desc */
+    bool is_quiet;            /* update the alert without adding the event to the history */
+    bool has_lapsed;          /* the instance or service is no longer registered */
     bool is_common;
 };
 
-/* Once for each change of what is known: 0, or it could not be kept. */
+/* Records the event and updates its alert, which is created if *p is NULL. Returns 0, ERR_NOMEM or ERR_LIMIT. */
 static int put(struct notices *n, struct news *x, struct problem **p)
 {
     struct notice *notice = &x->notice;
@@ -168,8 +168,8 @@ static int put(struct notices *n, struct news *x, struct problem **p)
     return 0;
 }
 
-/* It lasts, as was known before it was registered again: now there are tags, by which somebody may want to know of
- * it. */
+/* Attaches the instance spec to an alert that was restored before its instance was registered again. The alert is then
+ * re-evaluated, because the spec's tags may match a notifier's filter. */
 static void recognise(struct notices *n, struct problem *p, struct description *desc)
 {
     struct alert_record *r = p->newest;
@@ -198,7 +198,7 @@ static void follow(struct notices *n, struct news *x)
     }
     if (p != NULL) {
         if (p->is_common && !x->is_common)
-            problems_renew(&n->problems, p, record_ref(p->newest)); /* from now on this node is to tell it */
+            problems_renew(&n->problems, p, record_ref(p->newest)); /* re-evaluate: this node must now notify */
         p->is_common = x->is_common;
         problems_lapse(&n->problems, p, x->has_lapsed || !is_problem);
     }
@@ -206,7 +206,7 @@ static void follow(struct notices *n, struct news *x)
 
 /* ── instances ── */
 
-/* False: it says neither that something is wrong nor that it is over. */
+/* Maps an instance state to an event kind. Returns false if the state is neither a failure nor a recovery. */
 static bool judge_state(enum instance_state s, enum notice_kind *out)
 {
     static const struct {
@@ -261,7 +261,7 @@ static void follow_instance(struct notices *n, const struct effect *x, enum noti
 
 /* ── services ── */
 
-/* Nobody is left because of a failure: not because all were taken away. */
+/* Chooses the event for a service, if any. A service is down only if its instances failed, not if they were removed. */
 static bool judge_service(const struct effect *x, bool has_expired, enum notice_kind *out)
 {
     const struct service *s = x->u.change.service;
@@ -298,7 +298,7 @@ void notices_change(struct notices *n, const struct effect *x, uint64_t wall_us)
     follow(n, &news);
 }
 
-/* ── the registry itself ── */
+/* ── server self-checks ── */
 
 void notices_condition(struct notices *n, const struct condition *c, uint64_t wall_us)
 {
@@ -313,7 +313,7 @@ void notices_condition(struct notices *n, const struct condition *c, uint64_t wa
     follow(n, &news);
 }
 
-/* ── what others knew: a process before this one, or another node ── */
+/* ── alerts saved by a previous process or leader ── */
 
 struct problem *notices_recall(struct notices *n, const struct notice *was, uint64_t began_us, enum notice_severity s)
 {
@@ -333,7 +333,7 @@ struct problem *notices_recall(struct notices *n, const struct notice *was, uint
         problems_doubt(&n->problems, p, problem_lasts(p));
     } else if (was->service != NULL && was->number > p->newest->notice.number &&
                record_new(was, p->newest->desc, &r) == 0) {
-        problems_renew(&n->problems, p, r); /* each notifier's are as old as its last message */
+        problems_renew(&n->problems, p, r); /* another notifier's saved copy was older; use the newer event */
         problems_doubt(&n->problems, p, problem_lasts(p));
     }
     p->began_us = began_us;
@@ -348,7 +348,7 @@ static void settle(struct notices *n, struct problem *p, uint64_t wall_us)
     const struct service *s = was->service != NULL ? registry_service(n->registry, was->service) : NULL;
     const struct instance *i = s != NULL && was->subject != NULL ? registry_instance(s, was->subject) : NULL;
     if (was->service == NULL) {
-        problems_drop(&n->problems, p); /* who knows it would have said it again */
+        problems_drop(&n->problems, p); /* a self-check would have reported the fault again if it persisted */
         return;
     }
     news.notice.service = was->service;
@@ -368,7 +368,8 @@ static void settle(struct notices *n, struct problem *p, uint64_t wall_us)
     follow(n, &news);
 }
 
-/* What is registered has said how it is; nothing that comes later could change that. */
+/* Returns true if the event's instance or service is registered and its health is known, so that the alert can be
+ * verified before the registry is fully loaded. */
 static bool is_clear(const struct notices *n, const struct notice *x)
 {
     enum notice_kind kind;

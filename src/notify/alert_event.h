@@ -1,8 +1,8 @@
-/* What is worth telling somebody: an instance has failed or is back, a service has nobody left, the registry itself is
- * in trouble. Made from the changes of the registry; the newest ones are kept as history, for `rollcall events`.
+/* Derives alert events from registry changes: an instance fails or recovers, a service has no healthy instance, or the
+ * server itself is degraded. Recent events are kept as history for `rollcall events`.
  *
- * A failure opens a problem (notify/alerts.h), and what ends it says since when it lasted. Who is deregistered,
- * drains or begins anew has not failed. Control thread only; a pure step: time is an argument. */
+ * A failure raises an alert (notify/alerts.h), and the event that resolves the alert carries its start time.
+ * Deregistering, draining and restarting are not failures. Control thread only; performs no I/O and reads no clock. */
 #ifndef NOTIFY_ALERT_EVENT_H
 #define NOTIFY_ALERT_EVENT_H
 
@@ -13,73 +13,74 @@
 #include "registry/registry.h"
 
 enum notice_kind {
-    NOTICE_CRITICAL, /* an instance has failed its checks */
-    NOTICE_EXPIRED,  /* its lease has ended */
-    NOTICE_FLAPPING, /* it is held, because it changes too often */
-    NOTICE_PASSING,  /* it is served again */
-    NOTICE_GONE,     /* it, or the whole service, was taken away while it had failed */
-    NOTICE_EMPTY,    /* a service has nobody left to serve */
-    NOTICE_BACK,     /* it has again */
-    NOTICE_DEGRADED, /* the registry itself: its store, etcd, a node, a certificate */
-    NOTICE_RESTORED, /* that is over */
+    NOTICE_CRITICAL, /* an instance failed its health checks */
+    NOTICE_EXPIRED,  /* an instance's lease expired */
+    NOTICE_FLAPPING, /* an instance is suppressed because its health changes too often */
+    NOTICE_PASSING,  /* an instance recovered and is served again */
+    NOTICE_GONE,     /* an instance or service with an active alert was removed */
+    NOTICE_EMPTY,    /* a service has no instance left to serve */
+    NOTICE_BACK,     /* a service that was down is served again */
+    NOTICE_DEGRADED, /* a server component has a fault: the store, etcd, a node or a certificate */
+    NOTICE_RESTORED, /* a degraded server component recovered */
 };
 #define NOTICE_KINDS (NOTICE_RESTORED + 1)
-const char *notice_kind_name(enum notice_kind k); /* "critical", ... */
-bool notice_is_problem(enum notice_kind k);       /* else it ends one */
+const char *notice_kind_name(enum notice_kind k); /* returns the user-visible name, such as "critical" */
+bool notice_is_problem(enum notice_kind k);       /* true if the event raises an alert, false if it resolves one */
 
 enum notice_severity { SEVERITY_INFO, SEVERITY_WARNING, SEVERITY_CRITICAL };
-const char *notice_severity_name(enum notice_severity s); /* "info", "warning", "critical" */
+const char *notice_severity_name(enum notice_severity s); /* returns "info", "warning" or "critical" */
 
 struct notice {
-    /* grows along the history; of a change of the registry the same on all nodes of a cluster. Below 2^53 */
+    /* Increasing event number, below 2^53. All cluster nodes derive the same number from a registry change. */
     uint64_t number;
     uint64_t wall_us;
-    uint64_t since_us; /* when what is over now began; 0: nothing is over, or nobody knows */
+    uint64_t since_us; /* start time of the alert that this event resolves; 0 if none or unknown */
     enum notice_kind kind;
-    enum notice_severity severity; /* info: something is over */
-    const char *service;           /* as shown; NULL: the registry itself */
-    /* id of the instance, or what of the registry: "store", "etcd", "node b"; NULL: the whole service */
+    enum notice_severity severity; /* SEVERITY_INFO for a recovery */
+    const char *service;           /* display name, or NULL for an event about the server itself */
+    /* Instance ID or server component ("store", "etcd", "node b"). NULL for an event about a whole service. */
     const char *subject;
-    const char *why;                 /* one line: what the check said, why the store fails; may be "" */
-    const struct description *desc;  /* of the instance; NULL: it has none, or nobody here knows it any more */
-    uint32_t n_served, n_registered; /* of the service, after it */
+    const char *why;                 /* one line, such as check output or a store error; may be "" */
+    const struct description *desc;  /* the instance's spec, or NULL if not applicable or no longer known */
+    uint32_t n_served, n_registered; /* the service's instance counts after the event */
 };
 
-/* How long what is over now has lasted. False: nothing is over, or nobody knows. */
+/* Computes the duration of the alert that the event resolves. Returns false if not applicable or unknown. */
 static inline bool notice_lasted(const struct notice *n, uint64_t *ms)
 {
-    bool is_known = n->since_us > 0 && n->since_us <= n->wall_us; /* the clock may have been put back */
+    bool is_known = n->since_us > 0 && n->since_us <= n->wall_us; /* the wall clock can step backwards */
     *ms = is_known ? (n->wall_us - n->since_us) / 1000 : 0;
     return is_known;
 }
 
 struct notices;
 
-/* Keeps `cap` notices as history (at least one). `hash_key`: for hashing names. The registry is borrowed. ERR_NOMEM. */
+/* Creates a tracker with a history of `cap` events (at least one). `hash_key` seeds name hashing. Borrows the registry.
+ * Returns 0 or ERR_NOMEM. */
 int notices_new(uint32_t cap, uint64_t hash_key, const struct registry *r, struct notices **out) MUST_CHECK;
-void notices_free(struct notices *n); /* NULL is allowed */
-/* Each EFFECT_CHANGE, quiet ones, too: those are known, but no news. */
+void notices_free(struct notices *n); /* accepts NULL */
+/* Call for every EFFECT_CHANGE. Changes marked is_quiet update the alerts but are not added to the history. */
 void notices_change(struct notices *n, const struct effect *change, uint64_t wall_us);
 
-/* Something of the registry itself. */
+/* The result of a self-check of one server component. */
 struct condition {
-    const char *subject; /* "store" */
+    const char *subject; /* component name, such as "store" */
     enum notice_severity severity;
-    bool is_common;  /* all nodes of a cluster know it; one will tell */
-    const char *why; /* it is in trouble; NULL: it is not */
+    bool is_common;  /* all cluster nodes observe the condition, so only one sends notifications */
+    const char *why; /* description of the fault, or NULL if the component is healthy */
 };
-/* To say the same again does nothing. */
+/* Raises or resolves the alert for a server component. Reporting the same state again has no effect. */
 void notices_condition(struct notices *n, const struct condition *c, uint64_t wall_us);
 
-/* History. The oldest notice with a number above `after`; NULL: there is none. Valid until the next change or
- * condition. */
+/* Returns the oldest event in the history whose number is above `after`, or NULL. The pointer is valid until the next
+ * change or condition is reported. */
 const struct notice *notices_after(const struct notices *n, uint64_t after);
-/* Of that service: a folded name, "" for all. */
+/* Returns true if the event concerns `service`, a name normalised by label_fold. "" matches all events. */
 bool notice_is_of(const struct notice *n, const char *service);
-/* What happened before this process, in the order of their numbers; not taken once there are notices of its own. No
- * memory: it is missing. */
+/* Appends a saved event to the history; call in ascending order of event number. Does nothing once this process has
+ * generated an event, or if memory runs out. */
 void notices_restore(struct notices *n, const struct notice *was);
-/* The number after which the newest `count` notices come, or all if they are fewer. */
+/* Returns the `after` argument from which alert_history_next yields only the latest `count` events. */
 uint64_t notices_before(const struct notices *n, uint32_t count);
 
 #endif

@@ -1,12 +1,12 @@
-/* A notice as JSON. EVENTS, GET /v1/history, what a webhook gets and the environment of a program have the same names
- * for the same things: programs of others read them, so a name that is there stays. */
+/* JSON encoding of alert events. EVENTS, GET /v1/history, webhooks and the environment of notifier programs use the
+ * same field names. External programs depend on these names, so they must remain stable. */
 #ifndef NOTIFY_ALERT_JSON_H
 #define NOTIFY_ALERT_JSON_H
 
 #include "base/json.h"
 #include "notify/alert_event.h"
 
-/* The members of an object that is open. What does not apply, or is not known, is null. */
+/* Writes the event's fields into an open JSON object. Inapplicable and unknown values are null. */
 void notice_json(struct json *j, const struct notice *n);
 
 #endif

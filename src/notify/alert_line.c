@@ -1,5 +1,4 @@
-/* What can go wrong: people edit what the store keeps, and other versions write it. So each part is looked at as if it
- * came from the network. */
+/* Saved lines may have been edited by hand or written by another version, so they are parsed as untrusted input. */
 #include "notify/alert_line.h"
 
 #include <inttypes.h>

@@ -1,9 +1,9 @@
-/* Notices as lines of text, for who goes on after this process or node.
+/* The line format in which alert events are saved for the next process or leader.
  *
  *     0 1 3588300000000002 1797715814000000 0 2 3 web a-1 http://:80/: connection refused
- *     │ │ └ number         └ time           │ │ └ registered       └ why, behind a tab
+ *     │ │ └ number         └ time           │ │ └ registered       └ reason, after a tab
  *     │ └ severity                          │ └ served
- *     └ kind                                └ since when, if it is over */
+ *     └ kind                                └ start time of the resolved alert, or 0 */
 #ifndef NOTIFY_ALERT_LINE_H
 #define NOTIFY_ALERT_LINE_H
 
@@ -12,12 +12,12 @@
 
 #define NOTICE_LINE_MAX 1024
 
-/* With its newline. */
+/* Appends the event as one line, including the newline. */
 void notice_line_write(const struct notice *n, struct buf *out);
-/* The line at `at`, which ends before `end`, as a string; one that is too long is "". Returns where the next one
- * begins; NULL: there was none. */
+/* Copies the first line of [at, end) to `out`; an overlong line yields "". Returns the start of the next line, or NULL
+ * if there is no complete line. */
 const char *notice_line_next(const char *at, const char *end, char out[NOTICE_LINE_MAX]) MUST_CHECK;
-/* Without its newline; it is changed, and the names point into it. False: it is none. */
+/* Parses a line (without newline) in place; the strings in `out` point into it. Returns false if it is invalid. */
 bool notice_line_read(char *line, struct notice *out);
 
 #endif

@@ -1,8 +1,8 @@
-/* Subjects by name, in the order of their newest notices.
+/* The alert table: a hash map by subject, and a list in order of last update.
  *
- * What has no end of its own must not stay for ever: an instance whose lease ended may never come back. So who is no
- * longer registered, and what is over, has lapsed: it goes when a new problem needs its place, or after a day. When
- * there are more problems than places, the others are counted. */
+ * Some alerts never resolve, because an expired instance may never return. Resolved alerts and those of unregistered
+ * subjects are therefore evictable: they are removed after a day, or earlier if the table is full. If nothing can be
+ * evicted, new alerts are only counted. */
 #include "notify/alerts.h"
 
 #include <ctype.h>
@@ -16,7 +16,7 @@
 
 /* ── records ── */
 
-/* One line, whatever a check has said. */
+/* Copies a string to *at, replacing control characters with spaces so that check output stays on one line. */
 static char *put_text(char **at, const char *text)
 {
     char *begin = *at;
@@ -62,12 +62,12 @@ void record_unref(struct alert_record *r)
     }
 }
 
-/* ── problems ── */
+/* ── alert table ── */
 
 static size_t make_key(const char *service, const char *subject, char out[KEY_MAX])
 {
     char folded[SERVICE_NAME_MAX + 1] = "", id[INSTANCE_ID_MAX + 1] = "";
-    if (service == NULL) /* as it is: it may be longer than a label, and has blanks */
+    if (service == NULL) /* component names are not normalised: they may exceed a label and contain spaces */
         return (size_t)snprintf(out, KEY_MAX, "/%.254s", subject);
     if (subject != NULL)
         label_fold(subject, id);
@@ -117,7 +117,7 @@ struct problem *problems_since(const struct problems *ps, uint64_t change)
     return first;
 }
 
-/* Somebody is still to be told. */
+/* Returns true if a notifier has yet to receive the alert or its recovery. */
 static bool is_awaited(const struct problem *p)
 {
     return p->due != 0 || (p->told != 0 && !problem_lasts(p));

@@ -1,6 +1,5 @@
-/* What is wrong at present, by subject: an instance, a service, a part of the registry itself; and for a while what was
- * wrong. Shared by alert_event.c, which fills it, and notify.c, which notes here who was told what. Control thread
- * only. */
+/* The table of active and recently resolved alerts, with one entry per instance, service or server component.
+ * alert_event.c fills it, and notify.c tracks each notifier's delivery state in it. Control thread only. */
 #ifndef NOTIFY_ALERTS_H
 #define NOTIFY_ALERTS_H
 
@@ -8,38 +7,40 @@
 #include "base/map.h"
 #include "notify/alert_event.h"
 
-#define PROBLEMS_MAX 10000 /* subjects */
+#define PROBLEMS_MAX 10000 /* capacity of the alert table */
 
-/* A notice with all that it names. */
+/* A reference-counted alert event that owns its strings. */
 struct alert_record {
     uint32_t refs;
     struct notice notice;
-    struct description *desc; /* a reference: the instance's, also where a service is the subject. NULL: unknown */
+    struct description *desc; /* reference to the spec of the instance that caused the event, or NULL */
     char texts[];
 };
 
-/* Copies; ERR_NOMEM. */
+/* Copies the event and its strings, and takes a reference to `desc` unless it is NULL. Returns 0 or ERR_NOMEM. */
 int record_new(const struct notice *n, struct description *desc, struct alert_record **out) MUST_CHECK;
 struct alert_record *record_ref(struct alert_record *r);
-void record_unref(struct alert_record *r); /* NULL is allowed */
+void record_unref(struct alert_record *r); /* accepts NULL */
 
 struct problem {
     struct map_node by_key;
-    struct list link;   /* by the newest notice, the oldest first */
-    struct list lapsed; /* of those that may be forgotten: over, or of a subject that is no longer registered */
-    uint64_t lapsed_ms; /* since when, roughly; mono_ms, 0: only now */
-    struct alert_record *newest;   /* what is wrong, or how it ended */
-    uint64_t began_us;             /* 0: unknown */
-    uint64_t change;               /* problems->n_changes when `newest` came */
-    enum notice_severity severity; /* while it lasted */
-    bool is_common;                /* all nodes of a cluster know it */
-    bool is_unsure;                /* it may be over: compare it with the registry */
-    uint64_t told, due; /* of notify/notify: bits of notifiers. They believe that it lasts; they are to be told of it */
-    uint64_t sent, sent_lasts; /* likewise. The message on its way has it; and says that it lasts */
-    uint64_t wanted;           /* likewise. They want to know of such a one */
-    bool is_silent;            /* also of notify/notify: a silence covers it */
-    uint64_t service;          /* a hash of its name; 0: it is of the registry itself */
-    char key[];                /* "web/a", "web/", "/store"; folded */
+    struct list link;              /* in alert_table.all, least recently updated first */
+    struct list lapsed;            /* in alert_table.evictable once resolved, or once its subject is unregistered */
+    uint64_t lapsed_ms;            /* approximate monotonic time at which it became evictable; 0 until stamped */
+    struct alert_record *newest;   /* the latest event: a failure or its recovery */
+    uint64_t began_us;             /* wall time at which the alert was raised, or 0 if unknown */
+    uint64_t change;               /* value of alert_table.n_changes at the last update */
+    enum notice_severity severity; /* severity of the failure, retained after recovery */
+    bool is_common;                /* all cluster nodes see this alert, so only the leader sends it */
+    bool is_unsure;                /* possibly resolved already; must be compared with the registry */
+    /* Bitmasks of notifiers: those that last saw the alert as active, and those that are due an update. */
+    uint64_t told, due;
+    /* Bitmasks of notifiers: those whose in-flight message includes the alert, and those where it shows as active. */
+    uint64_t sent, sent_lasts;
+    uint64_t wanted;  /* bitmask of the notifiers whose filters match the alert */
+    bool is_silent;   /* a silence covers the alert */
+    uint64_t service; /* hash of the service name, or 0 for an alert about the server */
+    char key[];       /* normalised "service/id", "service/" or "/component" */
 };
 
 struct problems {
@@ -47,7 +48,7 @@ struct problems {
     struct list all, lapsed;
     uint64_t hash_key, n_changes;
     uint32_t n_unsure;
-    uint32_t missed[NOTICE_KINDS]; /* for which there was no room; since the start */
+    uint32_t missed[NOTICE_KINDS]; /* alerts dropped since startup for lack of memory or table space */
 };
 
 static inline bool problem_lasts(const struct problem *p)
@@ -55,32 +56,34 @@ static inline bool problem_lasts(const struct problem *p)
     return notice_is_problem(p->newest->notice.kind);
 }
 
-int problems_init(struct problems *ps, uint64_t hash_key) MUST_CHECK; /* ERR_NOMEM */
+int problems_init(struct problems *ps, uint64_t hash_key) MUST_CHECK; /* returns 0 or ERR_NOMEM */
 void problems_fini(struct problems *ps);
-/* Names as shown, or in any other form; NULL as in struct notice. NULL: there is none. */
+/* Returns the alert, or NULL. Names need not be normalised, and one of them may be NULL as in struct alert_event. */
 struct problem *problems_find(const struct problems *ps, const char *service, const char *subject);
-/* A new one; for its place the oldest that has lapsed is forgotten. Takes the record over. ERR_NOMEM; ERR_LIMIT: none
- * has lapsed. */
+/* Adds an alert, taking ownership of `r` on success. A full table evicts its oldest evictable alert. Returns 0,
+ * ERR_NOMEM, or ERR_LIMIT if no alert can be evicted. */
 int problems_add(struct problems *ps, struct alert_record *r, struct problem **out) MUST_CHECK;
-/* In the order of their newest notices: NULL starts, NULL ends. */
+/* Iterates over the alerts, least recently updated first. Pass NULL to start; returns NULL at the end. */
 struct problem *problems_next(const struct problems *ps, const struct problem *after);
-/* The first one whose newest notice came after that `change`. NULL: there is none. */
+/* Returns the first alert updated after change number `change`, or NULL. */
 struct problem *problems_since(const struct problems *ps, uint64_t change);
-/* Takes the record over as the newest. */
+/* Makes `r` the alert's latest event, taking ownership of it, and moves the alert to the end of the list. */
 void problems_renew(struct problems *ps, struct problem *p, struct alert_record *r);
 void problems_lapse(struct problems *ps, struct problem *p, bool has_lapsed);
 void problems_doubt(struct problems *ps, struct problem *p, bool is_unsure);
 void problems_drop(struct problems *ps, struct problem *p);
-/* Those that have lapsed for so long, unless somebody is still to be told. */
+/* Removes the alerts that have been evictable for `after_ms`, except those with a pending notification. */
 void problems_forget(struct problems *ps, uint64_t now_ms, uint64_t after_ms);
 
-/* Of the notices. */
+/* Returns the alert table, which the tracker owns. */
 struct problems *notices_problems(struct notices *n);
-const struct service *notices_service(const struct notices *n, const struct notice *x); /* NULL: it is not there now */
-/* What was known of a subject elsewhere; where it is not known here it is unsure. NULL: no memory, or no place. */
+/* Returns the event's service, or NULL if it is not in the registry. */
+const struct service *notices_service(const struct notices *n, const struct notice *x);
+/* Restores an alert saved by a previous process or leader. An active alert that is new to this process is marked
+ * unverified. Returns NULL if memory runs out or the table is full. */
 struct problem *notices_recall(struct notices *n, const struct notice *was, uint64_t began_us, enum notice_severity s);
-/* Compares those that are unsure with the registry. Until that is complete only what is there, and knows how it is, is
- * believed. */
+/* Compares unverified alerts with the registry. Until the registry is fully loaded (`is_complete`), only registered
+ * instances and services whose health is known are verified. */
 void notices_settle(struct notices *n, bool is_complete, uint64_t wall_us);
 
 #endif

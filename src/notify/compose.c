@@ -1,26 +1,27 @@
-/* One message of many problems: the worst and oldest are listed, all are counted.
+/* Composes one message from many alerts. It lists the most severe and oldest alerts, and counts all of them.
  *
- * Its id is the number of its newest notice, which is the same on all nodes. So who makes the same message again, after
- * a failure or in place of another node, gives it the same id. What only one node knows has an id of that node's:
- * receivers drop what they have seen. */
+ * The message ID is the number of the newest event, which is the same on all nodes. A retry or a new leader therefore
+ * produces the same ID, and receivers can drop duplicates. A message with node-local alerts gets a node-specific ID so
+ * that it is not mistaken for a duplicate. */
 #include <stdlib.h>
 #include <string.h>
 
 #include "base/hash.h"
 #include "notify/private.h"
 
-/* ── what belongs to it ── */
+/* ── selecting alerts ── */
 
 static bool is_repeated(const struct notify *n, const struct notify_receiver *to, struct problem *p)
 {
     const struct notice *what = &p->newest->notice;
-    /* told once: nobody can mend it */
+    /* The alert of an expired instance is not repeated, because the operator cannot resolve it. */
     bool is_gone = what->service != NULL && what->subject != NULL && p->lapsed.next != &p->lapsed;
     return p->change > to->repeated && (p->told & to->bit) != 0 && problem_lasts(p) && !is_gone &&
            notify_is_ours(n, p) && !notify_is_held(to, p);
 }
 
-/* What is due may have become what the notifier believes, or be over in a way that it does not want to know of. */
+/* Returns true if the alert must still be sent. Clears its due bit if the notifier already knows that it is active, or
+ * if the notifier's `events` filter excludes its recovery. */
 static bool is_still_due(const struct notify_receiver *to, struct problem *p)
 {
     bool lasts = problem_lasts(p), is_told = (p->told & to->bit) != 0;
@@ -39,9 +40,9 @@ static bool belongs(const struct notify *n, const struct notify_receiver *to, st
     return to->repeats ? is_repeated(n, to, p) : is_still_due(to, p);
 }
 
-/* ── the message ── */
+/* ── building the message ── */
 
-/* `names` are `cap` places, all 0, more than there are services. */
+/* Counts distinct services. `names` is a zeroed scratch hash table whose size `cap` exceeds the number of services. */
 static uint32_t count_services(const struct problem *const *all, size_t n, uint64_t *names, size_t cap)
 {
     uint32_t distinct = 0;
@@ -62,7 +63,7 @@ static void count(struct notify_message *m, const struct notice *x)
     m->severity = x->severity > m->severity ? x->severity : m->severity;
 }
 
-/* Those for which there was no room. Whose they were is not known, so only who wants all hears of them. */
+/* Adds dropped alerts to the counts. Their services are unknown, so notifiers with service or tag filters omit them. */
 static void count_missed(const struct notify *n, struct notify_receiver *to, struct notify_message *m)
 {
     memcpy(to->missed_on_way, n->problems->missed, sizeof(to->missed_on_way));
@@ -70,13 +71,13 @@ static void count_missed(const struct notify *n, struct notify_receiver *to, str
         m->n_by_kind[k] += to->missed_on_way[k] - to->missed[k];
 }
 
-/* To Alertmanager each of them is an alert of its own, whose end has to be told. */
+/* Alertmanager tracks and resolves each alert separately, so its messages cannot reduce alerts to a count. */
 static bool lists_all(const struct config_notify *c)
 {
     return c->type == CONFIG_NOTIFY_WEBHOOK && c->format == CONFIG_FORMAT_ALERTMANAGER;
 }
 
-/* ERR_NOMEM. */
+/* Fills the message's event list, most severe first. Returns 0 or ERR_NOMEM. */
 static int list(struct notify *n, const struct notify_receiver *to, const struct problem *const *all, size_t n_all,
                 struct notify_message *m)
 {
@@ -90,7 +91,7 @@ static int list(struct notify *n, const struct notify_receiver *to, const struct
             if (all[i]->newest->notice.severity == (enum notice_severity)s)
                 n->listed[m->n_notices++] = all[i]->newest->notice;
     }
-    /* names and counts only: nothing that somebody could have written */
+    /* After the receiver rejected a message, omit all client-supplied text except names. */
     for (size_t i = 0; to->is_plain && i < m->n_notices; i++) {
         n->listed[i].why = "";
         n->listed[i].desc = NULL;
@@ -117,7 +118,7 @@ static size_t choose(struct notify *n, struct notify_receiver *to, const struct 
     if (to->repeats)
         m->id = to->repeat_id;
     if (has_own)
-        m->id ^= hash_bytes(n->sender, strlen(n->sender), 0); /* others may count alike */
+        m->id ^= hash_bytes(n->sender, strlen(n->sender), 0); /* other nodes may use the same number */
     return n_all;
 }
 

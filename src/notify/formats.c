@@ -1,22 +1,22 @@
-/* Messages in the forms of others.
+/* Message formats for mail, chat services and Alertmanager.
  *
- * Mail is ASCII throughout: any server takes it, and quoted-printable (RFC 2045 section 6.7) also hides what a mail
- * server could stumble over, such as long lines and leading dots.
+ * Mail is pure ASCII, which every server accepts. Quoted-printable encoding (RFC 2045 section 6.7) also avoids long
+ * lines and leading dots.
  *
- * Alertmanager knows an alert by its labels, so those of its end are the same as those of its beginning: nothing is
- * among them that may differ. It wants to hear of an alert again and again, and ends it at the time that it heard last:
- * so an instance that nobody will ever hear of again is no alert for ever. */
+ * Alertmanager identifies an alert by its labels, so a failure and its recovery must have identical labels. It expects
+ * active alerts to be resent and resolves them at the last `endsAt` received, so the alert for an instance that never
+ * returns ends by itself. */
 #include <string.h>
 
 #include "base/clock.h"
 #include "base/json.h"
 #include "notify/text.h"
 
-#define QUOTED_LINE_MAX 76                                  /* characters, without CRLF */
-#define NO_WIDTH        "\xe2\x80\x8b"                      /* a space that nobody sees */
-#define CHAT_MAX        2000                                /* bytes; Discord refuses a longer text as a whole */
-#define ALERT_LASTS_US  (UINT64_C(7) * 24 * 3600 * 1000000) /* where nothing is repeated */
-#define REPEATS         4 /* that may be lost, as with Prometheus, before the alert is over */
+#define QUOTED_LINE_MAX 76                                  /* line length limit, excluding CRLF */
+#define NO_WIDTH        "\xe2\x80\x8b"                      /* zero-width space, U+200B */
+#define CHAT_MAX        2000                                /* bytes; Discord rejects longer messages */
+#define ALERT_LASTS_US  (UINT64_C(7) * 24 * 3600 * 1000000) /* alert lifetime if repeat_interval is 0 */
+#define REPEATS         4 /* an alert expires after this many repeat intervals, as in Prometheus */
 #define TEST_LASTS_US   (60 * 1000000)
 #define US_PER_MS       1000
 
@@ -32,7 +32,7 @@ static void put_quoted(const struct buf *text, struct buf *out)
             column = 0;
             continue;
         }
-        if (column + 3 > QUOTED_LINE_MAX - 1) { /* room for the '=' that joins the lines */
+        if (column + 3 > QUOTED_LINE_MAX - 1) { /* leave room for the '=' of a soft line break */
             buf_puts(out, "=\r\n");
             column = 0;
         }
@@ -64,11 +64,11 @@ void notify_mail(const struct notify_message *m, const struct notify_mail *mail,
     buf_fini(&text);
 }
 
-/* ── chat rooms ── */
+/* ── chat services ── */
 
-/* What stands for a character; NULL: itself. Checks may say anything, and <!channel>, @all or @room call everybody:
- * after an @ comes a space without width. Those who are like Slack read Markdown, in which only two spaces keep the end
- * of a line. */
+/* Returns the replacement for a character, or NULL if it needs none. Check output is untrusted, and <!channel>, @all or
+ * @room would notify the whole channel, so a zero-width space follows each '@'. Slack-compatible services parse
+ * Markdown, where a line break needs two trailing spaces. */
 static const char *escape(char c, bool is_slack)
 {
     switch (c) {
@@ -95,7 +95,7 @@ static void write_chat(const struct notify_message *m, size_t max, bool is_slack
     for (size_t i = 0; i < plain.len; i++) {
         const char one[] = {(char)plain.data[i], '\0'}, *other = escape(one[0], is_slack);
         if (one[0] == '(' && i > 0 && plain.data[i - 1] == ']')
-            buf_puts(out, NO_WIDTH); /* a link of Markdown, or a picture that is fetched */
+            buf_puts(out, NO_WIDTH); /* break up "](" to prevent Markdown links and remote images */
         buf_puts(out, other != NULL ? other : one);
     }
     out->failed |= plain.failed;
@@ -132,7 +132,7 @@ static void put_time(struct json *j, const char *key, uint64_t wall_us)
     json_text(j, key, clock_format(wall_us, CLOCK_ISO, time));
 }
 
-/* Severity is part of the name, so to speak: at the end of a trouble nobody knows how bad it was. */
+/* Each alert name has a fixed severity: the recovery needs the same labels, but lacks the original severity. */
 static const struct alert {
     const char *name, *severity;
 } instance_failed = {"RollcallInstanceFailed", "warning"}, service_empty = {"RollcallServiceDown", "critical"},
@@ -160,7 +160,8 @@ static void put_alert(const struct notify_message *m, const struct notice *n, ui
     put_known(j, "sender", m->sender);
     json_close(j, '}');
     if (!is_over || n->since_us != 0)
-        put_time(j, "startsAt", is_over && n->since_us < n->wall_us ? n->since_us : n->wall_us); /* clocks go back */
+        /* The wall clock can step backwards, and startsAt must not be later than endsAt. */
+        put_time(j, "startsAt", is_over && n->since_us < n->wall_us ? n->since_us : n->wall_us);
     put_time(j, "endsAt", is_over ? n->wall_us : end_us);
     json_close(j, '}');
 }

@@ -1,7 +1,5 @@
-/* Writes what is new once a second at most, whatever happens: a chunk is written anew as long as it grows.
- *
- * What can go wrong: a line of another version, or one that somebody has edited, is left out. No memory: the next
- * second tries again. */
+/* Rewrites the current history chunk at most once per second when there are new events. If memory runs out, the write
+ * is retried a second later. Loading skips invalid lines, such as hand-edited ones or those of another version. */
 #include "notify/history.h"
 
 #include <inttypes.h>
@@ -45,7 +43,7 @@ static void keep(struct history *h, uint32_t chunk, const struct buf *value)
     h->hooks.keep(h->hooks.arg, key, value != NULL ? value->data : NULL, value != NULL ? value->len : 0);
 }
 
-/* Everything of the chunk that grows, as far as it has room. */
+/* Rewrites the current chunk with as many events as fit. If it is full, starts a new one and deletes the oldest. */
 static void write_chunk(struct history *h)
 {
     const struct notice *x;

@@ -1,10 +1,10 @@
-/* The history of notices, beside the registry (store_vtable.keep): what happened before a restart is still there after
- * it. In a cluster the leader writes it, and a node that starts begins with that.
+/* Saves the alert event history in the store's key-value state so that it survives a restart. In a cluster, the leader
+ * writes the history and a starting node loads it.
  *
- *     history/0000000007     lines of notices, the oldest first: notify/alert_line.h
+ *     history/0000000007     one event per line, oldest first; see notify/alert_line.h
  *     history/0000000008     grows to HISTORY_CHUNK bytes, then a new chunk starts; HISTORY_CHUNKS are retained
  *
- * Control thread only; a pure step: time is an argument. */
+ * Control thread only; performs no I/O and reads no clock. */
 #ifndef NOTIFY_HISTORY_H
 #define NOTIFY_HISTORY_H
 
@@ -16,24 +16,25 @@
 
 struct history_hooks {
     void *arg;
-    void (*keep)(void *arg, const char *key, const void *value, size_t len); /* as in struct notify_hooks */
+    void (*keep)(void *arg, const char *key, const void *value, size_t len); /* stores a value; len 0 deletes it */
 };
 
 struct history {
     struct history_hooks hooks;
     struct notices *notices;
-    uint32_t chunk;       /* the one that grows */
-    uint64_t from, saved; /* numbers: it has what comes after the one, up to the other */
-    uint64_t next_ms;     /* mono_ms: not before */
+    uint32_t chunk;       /* index of the chunk being appended to */
+    uint64_t from, saved; /* the current chunk holds the event numbers in (from, saved] */
+    uint64_t next_ms;     /* earliest monotonic time of the next write */
 };
 
+/* Borrows the tracker and copies the callbacks. */
 void history_init(struct history *h, struct notices *n, const struct history_hooks *hooks);
-/* A value that was kept, in the order of their keys at the start; others are ignored. */
+/* Loads a saved chunk. Call at startup, in key order. Keys outside history/ are ignored. */
 void history_kept(struct history *h, const char *key, const void *value, size_t len);
-/* At the end of a turn, if this node writes it. Returns when there is work without an event (mono_ms; UINT64_MAX:
- * never). */
+/* Saves new events; the leader calls this after each event loop iteration. Returns the monotonic time at which to call
+ * it again, or UINT64_MAX if all events are saved. */
 uint64_t history_turn(struct history *h, const struct loop_time *t);
-/* All that is new, now: the process ends. */
+/* Saves all unsaved events immediately, for shutdown. */
 void history_flush(struct history *h);
 
 #endif

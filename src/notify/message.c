@@ -1,4 +1,4 @@
-/* Messages as JSON. A key that is there stays: programs of others read it. */
+/* JSON encoding of messages. External programs depend on the keys, so they must remain stable. */
 #include "notify/message.h"
 
 #include <inttypes.h>

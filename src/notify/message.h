@@ -1,34 +1,34 @@
-/* What one notifier is told at once: everything that happened within its grouping window, as one message. Its JSON is
- * what a webhook gets and a program reads. */
+/* A notification message, which holds all events of one notifier's grouping window. Webhooks and programs receive it as
+ * JSON. */
 #ifndef NOTIFY_MESSAGE_H
 #define NOTIFY_MESSAGE_H
 
 #include "base/buf.h"
 #include "notify/alert_event.h"
 
-#define NOTIFY_LISTED 50  /* notices that a message for people lists; the others of its group are counted */
-#define NOTIFY_ALERTS 200 /* that a message for Alertmanager has; the others of its group come in the next */
+#define NOTIFY_LISTED 50  /* maximum events listed in a message; the rest are only counted */
+#define NOTIFY_ALERTS 200 /* maximum events in an Alertmanager message; the rest go in the next one */
 #define NOTIFY_KINDS  (NOTICE_RESTORED + 1)
 
 struct notify_message {
-    uint64_t id;          /* the same when it is sent again, by whatever node: receivers can tell duplicates by it */
-    const char *notifier; /* the name of its section */
-    const char *sender;   /* node or host */
+    uint64_t id;          /* the same on retries and on all nodes, so that receivers can detect duplicates */
+    const char *notifier; /* NAME of the [notify NAME] section */
+    const char *sender;   /* name of the sending node or host */
     uint64_t wall_us;
-    enum notice_severity severity; /* the worst of its notices; info: all of it is over */
-    bool is_repeat;                /* nothing new: these problems still last */
+    enum notice_severity severity; /* highest severity of the events; info if all are recoveries */
+    bool is_repeat;                /* the message is a reminder of alerts that are still active */
     bool is_test;
-    const struct notice *notices; /* the worst first, of those the oldest */
+    const struct notice *notices; /* ordered by descending severity, then oldest first */
     size_t n_notices;
-    uint32_t n_by_kind[NOTIFY_KINDS]; /* of the whole group */
-    uint32_t n_services;              /* in the whole group */
+    uint32_t n_by_kind[NOTIFY_KINDS]; /* event counts, including events that are not listed */
+    uint32_t n_services;              /* distinct services, including those of unlisted events */
 };
 
 #define NOTIFY_ID_LEN 16
-/* As it is written everywhere: "00000000000004d2". Returns out. */
+/* Formats the message ID as 16 hexadecimal digits. Returns `out`. */
 char *notify_message_id(const struct notify_message *m, char out[NOTIFY_ID_LEN + 1]);
 
-/* Appends one line of JSON without its end. */
+/* Appends the message as one line of JSON, without a newline. */
 void notify_message_write(const struct notify_message *m, struct buf *out);
 
 #endif

@@ -1,29 +1,28 @@
-/* A notifier has three times: when its window ends, when it may send, and when it repeats.
+/* Notification scheduling. Each notifier has three deadlines: the end of its grouping window, its next delivery attempt
+ * and its next reminder.
  *
- * The happy path: an instance fails. At the end of the turn its problem is news to a notifier, whose window opens. When
- * that ends, all that is news by then is due, and goes as one message. Once that is delivered, those problems are told.
- * When one ends, that is news again, to who was told.
+ * A new alert opens the window. When the window closes, all unreported alerts become due and are sent as one message.
+ * After delivery they are marked as notified, and their recoveries later go to the same notifiers.
  *
- * What can go wrong:
- * - The notifier cannot be reached. What is due stays so; the next try tells how things are then. A problem that ended
- *   meanwhile is told as such, with how long it lasted: it had outlasted its window.
- * - The receiver refuses a message, as a spam filter or a limit of size does. What checks have said is in it, so that
- *   anybody could keep all others from being told, too: it goes again without that.
- * - It is night, or somebody has silenced a service. What is news waits, and is looked at again and again; so when the
- *   time is over one message has all that still lasts.
- * - This process ends, or another node leads: state.c. */
+ * - If delivery fails, the alerts stay due and the retry reports their current state. An alert that has resolved by
+ *   then is reported as a recovery, with its duration.
+ * - If the receiver rejects a message (spam filter, size limit), it is resent without check output. Otherwise one
+ *   client's output could block the alerts of all services.
+ * - Alerts muted by quiet hours or a silence are rechecked periodically. Those still active afterwards are sent in one
+ *   message.
+ * - state.c handles restarts and leader changes. */
 #include "notify/private.h"
 
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
-#define WAIT_MIN_MS 1000 /* after a failure; doubled with each further one */
+#define WAIT_MIN_MS 1000 /* initial retry delay; doubles with each failure */
 #define WAIT_MAX_MS (5 * 60 * 1000)
-#define HELD_MS     30000 /* between two looks at what must wait */
-#define SETTLE_MS   6000  /* for files and other stores, after a start */
+#define HELD_MS     30000 /* interval for rechecking alerts muted by a silence or quiet hours */
+#define SETTLE_MS   6000  /* time allowed after startup for service files and imports to load */
 #define LAPSE_MS    (24 * 3600 * 1000)
-#define NAMES_MAX   2000 /* that are compared in a turn */
+#define NAMES_MAX   2000 /* budget of filter and silence name comparisons per event loop iteration */
 
 int notify_new(const struct notify_hooks *h, struct notices *notices, const char *sender, struct notify **out)
 {
@@ -56,7 +55,7 @@ struct notify_receiver *notify_find(struct notify *n, const char *name)
     return NULL;
 }
 
-/* ── who wants to know what ── */
+/* ── filters ── */
 
 static bool has_name(char *const *list, size_t n, const char *name)
 {
@@ -74,7 +73,7 @@ static bool has_tag(const struct config_notify *c, const struct description *d)
     return d != NULL && i < d->n_tags;
 }
 
-/* A service has the tags of its instances, and of the one that was the last. */
+/* For an alert about a whole service, returns true if any of its instances has a tag in the notifier's filter. */
 static bool has_service_tag(const struct notify *n, const struct config_notify *c, const struct notice *x)
 {
     const struct service *s = x->subject == NULL ? notices_service(n->notices, x) : NULL;
@@ -108,7 +107,7 @@ static bool is_quiet(const struct notify *n, const struct notify_receiver *to, u
     return h->from < h->to ? minute >= h->from && minute < h->to : minute >= h->from || minute < h->to;
 }
 
-/* ── the window ── */
+/* ── grouping window ── */
 
 static void look_in(struct notify_receiver *to, const struct loop_time *t, uint64_t ms)
 {
@@ -116,7 +115,8 @@ static void look_in(struct notify_receiver *to, const struct loop_time *t, uint6
         to->look_ms = t->mono_ms + ms;
 }
 
-/* Each is kept: a lease that has ended is known to nobody else. */
+/* Applies the notifier's filters and opens its grouping window if needed. Even unsent alerts are saved, because the
+ * next process or leader could not rediscover an expired lease. */
 static void judge(struct notify *n, struct notify_receiver *to, struct problem *p, const struct loop_time *t)
 {
     p->wanted |= wants(n, to, p) ? to->bit : 0;
@@ -154,7 +154,7 @@ static void look(struct notify *n, struct notify_receiver *to, const struct loop
         if ((notify_news(n, p) & to->bit) == 0)
             continue;
         if (!wants_kind(to, p->newest->notice.kind)) {
-            p->told &= ~to->bit; /* over, and it does not want to know */
+            p->told &= ~to->bit; /* resolved, but the notifier's `events` filter excludes this recovery */
         } else if (notify_is_held(to, p)) {
             is_held = true;
         } else {
@@ -200,7 +200,7 @@ static void send_message(struct notify *n, struct notify_receiver *to, const str
     } else if (code != 0) {
         wait_after(to, &(struct notify_outcome){.code = code}, t);
     } else if (to->repeats) {
-        arm_repeat(to, t); /* what there is must wait, or is over */
+        arm_repeat(to, t); /* nothing to repeat: all alerts are muted or resolved */
     } else {
         to->has_due = false;
     }
@@ -231,11 +231,11 @@ static void delivered(struct notify *n, struct notify_receiver *to, const struct
             p->told = (p->told & ~to->bit) | (p->sent_lasts & to->bit);
             p->due &= ~to->bit;
         }
-        to->has_due = to->has_due || (p->due & to->bit) != 0; /* another node has left it */
+        to->has_due = to->has_due || (p->due & to->bit) != 0; /* e.g. left unsent by the previous leader */
     }
     if (!has_told)
-        arm_repeat(to, t);                /* else that of the oldest goes on */
-    look_in(to, t, to->config->group_ms); /* for what has happened since it was sent */
+        arm_repeat(to, t);                /* otherwise the reminder timer of the oldest alert keeps running */
+    look_in(to, t, to->config->group_ms); /* pick up changes made during the delivery */
     to->values.is_old = true;
     to->values.next_ms = 0;
 }
@@ -258,9 +258,9 @@ bool notify_sent(struct notify *n, const char *notifier, uint64_t message, const
     return is_first;
 }
 
-/* ── turns ── */
+/* ── periodic work ── */
 
-/* True: all problems were gone through, so the other notifiers have the next turns. */
+/* Runs one notifier's timers. Returns true after a scan of all alerts, which uses up this event loop iteration. */
 static bool turn_one(struct notify *n, struct notify_receiver *to, const struct loop_time *t)
 {
     if (to->config == NULL || to->on_way != 0)
@@ -312,7 +312,7 @@ uint64_t notify_next_ms(const struct notify *n)
     return keeps_ms < next_ms ? keeps_ms : next_ms;
 }
 
-/* ── who there is ── */
+/* ── leadership and configuration ── */
 
 static void forget_bits(struct notify *n, uint64_t bits, bool only_common)
 {
@@ -332,13 +332,13 @@ void notify_lead(struct notify *n, bool is_leader, const struct loop_time *t)
     n->settle_ms = t->mono_ms + SETTLE_MS;
     n->judged = 0;
     if (!is_leader)
-        forget_bits(n, UINT64_MAX, true); /* another node knows better from now on */
+        forget_bits(n, UINT64_MAX, true); /* the new leader now owns the state of cluster-wide alerts */
     for (size_t i = 0; i < CONFIG_NOTIFY_MAX; i++) {
         struct notify_receiver *to = &n->notifiers[i];
         if (to->config == NULL)
             continue;
         arm_repeat(to, t);
-        memset(to->values.hashes, 0, sizeof(to->values.hashes)); /* another node has written since */
+        memset(to->values.hashes, 0, sizeof(to->values.hashes)); /* another leader may rewrite the saved state */
     }
 }
 
@@ -354,7 +354,7 @@ static void add(struct notify *n, const struct config_notify *c, const struct lo
 {
     size_t slot = 0;
     while (n->notifiers[slot].config != NULL)
-        slot++; /* there are as many as sections can be */
+        slot++; /* a free slot exists, because there are at most CONFIG_NOTIFY_MAX sections */
     struct notify_receiver *to = &n->notifiers[slot];
     *to = (struct notify_receiver){.config = c, .bit = UINT64_C(1) << slot, .look_ms = NEVER_MS, .repeat_ms = NEVER_MS};
     memcpy(to->name, c->name, sizeof(to->name));
@@ -370,7 +370,7 @@ void notify_configure(struct notify *n, const struct config_notify *to, size_t c
             continue;
         const struct config_notify *next = section_of(old->name, to, count);
         bool repeats_otherwise = next != NULL && next->repeat_ms != old->config->repeat_ms;
-        old->try_ms = old->wait_ms = 0; /* what was wrong with it may be mended */
+        old->try_ms = old->wait_ms = 0; /* retry immediately, because the reload may have fixed the failure */
         old->is_plain = false;
         old->config = next;
         if (next == NULL) {
@@ -387,7 +387,7 @@ void notify_configure(struct notify *n, const struct config_notify *to, size_t c
     n->judged = 0;
 }
 
-/* ── for people ── */
+/* ── statistics ── */
 
 bool notify_counts_at(const struct notify *n, size_t index, struct notify_counts *out)
 {

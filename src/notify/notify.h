@@ -1,15 +1,15 @@
-/* Who is told what, and when: a notifier for each section [notify NAME].
+/* Decides which alerts to send to each notifier (a [notify NAME] section), and when.
  *
- *     problems ──► filter ──► window (`group`) ──► due ──► one message ──► send ──► notify_sent: delivered or retried
+ *     alerts ──► filter ──► group_wait ──► due ──► one message ──► send ──► notify_sent: delivered or retried
  *
- * There is no queue of messages. What a notifier has to be told is the difference between what is wrong now and what it
- * was told, so whoever could not be reached for an hour gets one message that is true, in the order in which things
- * happened, and nothing is lost or too much to keep. A message is made anew for each try.
+ * There is no message queue. Each attempt composes a new message from the difference between the current alerts and
+ * those that the notifier has received. A receiver that was unreachable for an hour therefore gets one up-to-date
+ * message, and there is no backlog to overflow.
  *
- * In a cluster all nodes follow the problems and one leads: it sends, and keeps what it has told, so that another one
- * can go on. Who dies between sending a message and keeping that leaves one that is sent twice, with the same id.
+ * In a cluster, all nodes track alerts. The leader sends them and saves the delivery state for the next leader. If it
+ * crashes between sending and saving, the message is sent again with the same ID.
  *
- * Control thread only; a pure step: time is an argument. */
+ * Control thread only; performs no I/O and reads no clock. */
 #ifndef NOTIFY_NOTIFY_H
 #define NOTIFY_NOTIFY_H
 
@@ -25,69 +25,70 @@ struct notify;
 
 struct notify_hooks {
     void *arg;
-    /* Hands a message over; it and all that it names are valid during the call. notify_sent is called for it later, not
-     * from within. `to` is the notifier's section, `m->notifier` its name. One at a time for each notifier. */
+    /* Starts delivering `m`, which is valid only during the call. The result must be reported to notify_sent later, not
+     * from within this callback. Each notifier has at most one message in flight. */
     void (*send)(void *arg, const struct config_notify *to, const struct notify_message *m);
-    /* For who goes on after this process or node; at most NOTIFY_VALUE_MAX bytes. `len` 0: it is to be forgotten. */
+    /* Saves a value of at most NOTIFY_VALUE_MAX bytes for the next process or leader. A `len` of 0 deletes the key. */
     void (*keep)(void *arg, const char *key, const void *value, size_t len);
-    unsigned (*minute)(void *arg, uint64_t wall_us); /* of the day, in local time: for quiet hours */
+    unsigned (*minute)(void *arg, uint64_t wall_us); /* returns minutes since local midnight, for quiet hours */
 };
 
-/* `sender`: node or host, borrowed. ERR_NOMEM. */
+/* Borrows the tracker and `sender`, the node or host name shown in messages. Returns 0 or ERR_NOMEM. */
 int notify_new(const struct notify_hooks *h, struct notices *n, const char *sender, struct notify **out) MUST_CHECK;
-void notify_free(struct notify *n); /* before the notices; NULL is allowed */
-/* The sections that hold from now on; borrowed until the next call. Who was there before goes on, with a message that
- * is on its way; a new one is told what fails at present. */
+void notify_free(struct notify *n); /* call before freeing the alert tracker; accepts NULL */
+/* Applies the [notify NAME] sections, which are borrowed until the next call. Existing notifiers keep their state and
+ * any message in flight. A new notifier receives the currently active alerts. */
 void notify_configure(struct notify *n, const struct config_notify *to, size_t count, const struct loop_time *t);
-/* A value that was kept; others are ignored. All of them right before this node begins to lead; silences also whenever
- * they change. */
+/* Loads a saved value, ignoring unrelated keys. Call for all values just before this node becomes the leader, and for a
+ * silence whenever it changes. */
 void notify_kept(struct notify *n, const char *key, const void *value, size_t len);
-/* All that is to be kept, now: the process ends. */
+/* Saves all unsaved delivery state immediately, for shutdown. */
 void notify_flush(struct notify *n, const struct loop_time *t);
-/* Whether this node tells what all nodes know; a server that is alone does. Any node tells what only it knows. At first
- * it does not. */
+/* Sets whether this node sends cluster-wide alerts (initially false). A standalone server acts as the leader. Every
+ * node sends its node-local alerts regardless. */
 void notify_lead(struct notify *n, bool is_leader, const struct loop_time *t);
 
 struct notify_outcome {
-    int code;               /* 0; ERR_BADARG: it was refused, as it will be again; any other error: not now */
-    const char *why;        /* if code is not 0 */
-    uint32_t retry_after_s; /* at least */
+    int code;               /* 0 if delivered, ERR_BADARG if permanently rejected; other errors are temporary */
+    const char *why;        /* error message, if `code` is not 0 */
+    uint32_t retry_after_s; /* minimum delay before the next attempt */
 };
-/* What came of a message. True: the log should have a line, because it was delivered or is the first one that was
- * not. */
+/* Reports the result of a delivery. Returns true if it should be logged: a success, or the first failure in a row. */
 bool notify_sent(struct notify *n, const char *notifier, uint64_t message, const struct notify_outcome *o,
                  const struct loop_time *t);
-/* At the end of each turn, and when there is work without an event (mono_ms; UINT64_MAX: never). */
+/* Call notify_tick after each event loop iteration, and by the monotonic time that notify_next_ms returns (UINT64_MAX
+ * if no work is scheduled). */
 void notify_turn(struct notify *n, const struct loop_time *t);
 uint64_t notify_next_ms(const struct notify *n);
 
 #define SILENCE_NOTE_MAX 100
 
 struct notify_silence {
-    const char *service; /* or a pattern; "*": all */
+    const char *service; /* service name or glob pattern; "*" matches all */
     uint64_t until_us;
-    const char *note; /* why, for people; at most SILENCE_NOTE_MAX bytes */
+    const char *note; /* operator's comment, at most SILENCE_NOTE_MAX bytes */
 };
-/* Nothing of this service is told before `until_us` (wall clock); what still fails then is. 0: from now on it is told
- * again. ERR_BADARG (a name that cannot be, a long note), ERR_LIMIT, ERR_NOMEM. */
+/* Suppresses a service's notifications until `until_us` (wall clock); 0 ends the silence. Alerts that are still active
+ * then are sent. Returns 0, ERR_BADARG (invalid name or overlong note), ERR_LIMIT or ERR_NOMEM. */
 int notify_silence(struct notify *n, const struct notify_silence *s, const struct loop_time *t,
                    struct err *e) MUST_CHECK;
-/* Those that last: index 0 and on; false after the last. */
+/* Gets the active silence at the zero-based `index`. Returns false if the index is out of range. */
 bool notify_silence_at(const struct notify *n, size_t index, struct notify_silence *out);
 
 struct notify_counts {
-    const char *name;      /* of the notifier */
-    uint64_t sent, failed; /* messages, tries */
-    uint32_t waiting;      /* problems and ends of some that it is still to be told of */
-    const char *failing;   /* why it cannot be reached; NULL: it can, as far as is known */
+    const char *name;      /* the notifier's name */
+    uint64_t sent, failed; /* delivered messages; failed attempts */
+    uint32_t waiting;      /* alerts and recoveries not yet delivered */
+    const char *failing;   /* error of the latest delivery attempt, or NULL if it did not fail */
 };
+/* Gets the counters of the notifier at the zero-based `index`. Returns false if the index is out of range. */
 bool notify_counts_at(const struct notify *n, size_t index, struct notify_counts *out);
-/* All of them together. */
+/* Totals over all notifiers. */
 struct notify_sums {
     uint64_t sent, failed, waiting;
-    uint64_t failing;  /* notifiers that cannot be reached */
-    uint64_t problems; /* that last */
-    uint64_t missed;   /* for which there was no room: they are told as a number only */
+    uint64_t failing;  /* notifiers whose latest delivery attempt failed */
+    uint64_t problems; /* active alerts */
+    uint64_t missed;   /* alerts that could not be stored; messages only count them */
 };
 void notify_sums(const struct notify *n, struct notify_sums *out);
 

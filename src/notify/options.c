@@ -7,7 +7,7 @@
 
 #define AT(field)      .offset = offsetof(struct config_notify, field)
 #define LIST_AT(field) AT(field), .count_offset = offsetof(struct config_notify, n_##field)
-/* RFC 3986 */
+/* Characters allowed in a URL (RFC 3986). */
 #define URL_CHARS "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-._~:/?#[]@!$&'()*+,;=%"
 #define DAY_MIN   (24 * 60)
 
@@ -15,7 +15,7 @@ const char *const config_event_words[] = {"critical",     "expired",    "flappin
                                           "service_down", "service_up", "degraded", "restored", NULL},
                   *const config_severity_words[] = {"info", "warning", "critical", NULL};
 
-/* ── words of a list, one bit each; none is all ── */
+/* ── keyword lists, stored as bitmasks; an empty list selects all ── */
 
 static int word_each(const struct option *row, const char *element, size_t i, void *base, struct err *e)
 {
@@ -35,7 +35,7 @@ static int words_set(const struct option *row, const char *value, void *base, st
     return option_list(row, value, base, word_each, &n, e);
 }
 
-/* ── hours of the day ── */
+/* ── time ranges ── */
 
 static bool minute_parse(const char *text, uint16_t *out)
 {
@@ -57,9 +57,9 @@ static int hours_set(const struct option *row, const char *value, void *base, st
     return 0;
 }
 
-/* ── texts with a form ── */
+/* ── URLs, servers and mail addresses ── */
 
-/* A password in it would be shown where hosts are: the section has keys for user and password. */
+/* Credentials in the URL are rejected, because messages show its host part. Use the user and password options. */
 static int url_set(const struct option *row, const char *value, void *base, struct err *e)
 {
     char host[CONFIG_HOST_MAX + sizeof(":65535")];
@@ -79,7 +79,7 @@ static int url_set(const struct option *row, const char *value, void *base, stru
     return option_text.set(row, value, base, e);
 }
 
-/* "smtp.example.com:587", "smtps://smtp.example.com", "/dev/log" */
+/* Accepts values such as "smtp.example.com:587", "smtps://smtp.example.com" and "/dev/log". */
 static int server_set(const struct option *row, const char *value, void *base, struct err *e)
 {
     const char *at = value;
@@ -96,8 +96,8 @@ static int server_set(const struct option *row, const char *value, void *base, s
     return option_text.set(row, value, base, e);
 }
 
-/* "ops@example.com", or "root" for a user of this host: nothing that could end a header, or be an option of
- * sendmail. */
+/* Accepts "ops@example.com" or a local user such as "root". Rejects anything that could inject a mail header or a
+ * sendmail option. */
 static int address_check(const char *text, struct err *e)
 {
     bool is_good = text[0] != '-';
@@ -130,7 +130,7 @@ static const struct option_type option_server = {"server", server_set, NULL, opt
 static const struct option_type option_mail = {"address", mail_set, NULL, option_text_clear};
 static const struct option_type option_mails = {"addresses", mails_set, NULL, option_texts_clear};
 
-/* ── rules ── */
+/* ── section validation ── */
 
 /* Rejects keys that have no effect with this type, because they usually mean that the type is wrong. */
 static int verify_keys(const struct draft_section *s, enum config_notify_type type, struct err *e)

@@ -5,37 +5,37 @@
 #include "config/config.h"
 
 #define CONFIG_NOTIFY_NAME_MAX 63
-#define CONFIG_NOTIFY_MAX      64 /* sections [notify NAME]: one bit each in a word */
+#define CONFIG_NOTIFY_MAX      64 /* maximum notifiers; each needs one bit of a 64-bit mask */
 
 enum config_notify_type { CONFIG_NOTIFY_MAIL, CONFIG_NOTIFY_WEBHOOK, CONFIG_NOTIFY_EXEC, CONFIG_NOTIFY_SYSLOG };
 enum config_notify_format { CONFIG_FORMAT_JSON, CONFIG_FORMAT_SLACK, CONFIG_FORMAT_MATRIX, CONFIG_FORMAT_ALERTMANAGER };
 
-struct config_notify { /* [notify NAME]; texts are NULL where nothing is given */
+struct config_notify { /* one [notify NAME] section; unset strings are NULL */
     char name[CONFIG_NOTIFY_NAME_MAX + 1];
     enum config_notify_type type;
-    char *url; /* webhook */
+    char *url; /* webhook URL */
     enum config_notify_format format;
-    char *server; /* mail: "smtp.example.com:587", "smtps://smtp.example.com"; NULL: this host. syslog: its socket */
-    bool has_tls; /* of a mail server */
+    char *server; /* mail server ("host:587", "smtps://host"; NULL for localhost), or syslog socket path */
+    bool has_tls; /* use TLS to the mail server */
     char *to[CONFIG_LIST_MAX];
     size_t n_to;
     char *from;
-    /* of mail and webhook; with a file `password` is its first line */
+    /* Credentials for mail and webhooks. If password_file is set, `password` holds its first line. */
     char *user, *password, *password_file;
-    char *secret, *secret_file; /* signs what a webhook gets; likewise */
-    char *ca_file;              /* PEM; NULL: the system's trust store */
-    char *command;              /* exec: absolute path and arguments, split at blanks; no shell */
-    char *services[CONFIG_LIST_MAX], *tags[CONFIG_LIST_MAX]; /* names, and patterns with '*' */
-    size_t n_services, n_tags;                               /* 0: all */
-    uint32_t events;                                         /* a bit for each of config_event_words */
-    unsigned severity;                                       /* index of config_severity_words: the least one */
+    char *secret, *secret_file; /* webhook signing key, and the file from which it is optionally read */
+    char *ca_file;              /* PEM file, or NULL for the system's trust store */
+    char *command;              /* absolute path and arguments, split at spaces; run without a shell */
+    char *services[CONFIG_LIST_MAX], *tags[CONFIG_LIST_MAX]; /* filters: names, or patterns with '*' */
+    size_t n_services, n_tags;                               /* 0 disables the filter */
+    uint32_t events;                                         /* bitmask of the event kinds to send */
+    unsigned severity;                                       /* minimum severity to send (enum alert_severity) */
     uint32_t group_ms, repeat_ms;
     struct config_hours {
         uint16_t from, to;
-    } quiet; /* minutes of the day, local time; the same: never */
+    } quiet; /* quiet hours, in minutes since local midnight; disabled if from == to */
 };
 
-/* As an operator writes them, in the order of enum notice_kind and enum notice_severity; each ends with NULL. */
+/* NULL-terminated lists of option values, in the order of enum alert_kind and enum alert_severity. */
 extern const char *const config_event_words[], *const config_severity_words[];
 
 extern const struct config_section notify_section;

@@ -1,5 +1,4 @@
-/* Shared by notify.c (who is told what, and when), compose.c (a message), state.c (what outlives a
- * process) and silence.c. */
+/* Internal interface between notify.c (scheduling), compose.c (messages), state.c (persistence) and silence.c. */
 #ifndef NOTIFY_PRIVATE_H
 #define NOTIFY_PRIVATE_H
 
@@ -7,105 +6,109 @@
 #include "notify/notify.h"
 
 #define NEVER_MS   UINT64_MAX
-#define VALUES_MAX 64 /* that are kept for a notifier: enough for PROBLEMS_MAX; the rest is told again */
+#define VALUES_MAX 64 /* saved values per notifier, enough for ALERTS_MAX; unsaved alerts are resent */
 
 struct silence {
     struct list link;
     uint64_t until_us;
     bool is_pattern;
-    char service[SERVICE_NAME_MAX + 1]; /* folded */
+    char service[SERVICE_NAME_MAX + 1]; /* name or pattern, normalised by label_fold */
     char note[SILENCE_NOTE_MAX + 1];
 };
 
-/* What is kept of a notifier: state.c. */
+/* Progress of saving a notifier's delivery state, which is split over several store values (state.c). */
 struct notifier_values {
-    bool is_old;                 /* it was told, or is to be told, something else than they say */
-    bool is_writing;             /* some of them are written */
-    uint64_t next_ms;            /* mono_ms: not before */
-    uint64_t after;              /* is_writing: the change of the last problem that is */
-    uint32_t n, next;            /* that there are; is_writing: the one that comes next */
-    uint64_t hashes[VALUES_MAX]; /* of what there is; 0: unknown */
+    bool is_old;                 /* the saved state is out of date */
+    bool is_writing;             /* a save is in progress */
+    uint64_t next_ms;            /* earliest monotonic time of the next save */
+    uint64_t after;              /* during a save, the change number of the last alert processed */
+    uint32_t n, next;            /* number of stored values; index of the next one to write */
+    uint64_t hashes[VALUES_MAX]; /* hash of each stored value, to skip unchanged ones; 0 if unknown */
 };
 
-/* Times are mono_ms. */
+/* Scheduling state of one notifier. Times are monotonic. */
 struct notify_receiver {
-    const struct config_notify *config; /* NULL: the place is free */
+    const struct config_notify *config; /* NULL if the slot is unused */
     char name[CONFIG_NOTIFY_NAME_MAX + 1];
-    uint64_t bit;             /* in struct problem */
-    uint64_t look_ms;         /* the end of its window */
-    bool has_due;             /* maybe */
-    uint64_t repeat_ms;       /* what lasts is told again */
-    uint64_t repeat_id;       /* of that message, until it is delivered; 0: it is not due */
-    uint64_t repeated;        /* the change of the last problem that it has told already; 0: none */
-    uint64_t repeated_on_way; /* likewise, with the message on its way; 0: that is all */
-    uint64_t try_ms;          /* nothing is sent before */
-    uint32_t wait_ms;         /* after the last failure; 0: there was none */
-    uint64_t on_way;          /* id of the message; 0: none */
-    bool repeats;             /* it only repeats */
-    bool is_plain;            /* it was refused as it was */
-    bool is_quiet;            /* now */
+    uint64_t bit;             /* this notifier's bit in the masks of struct alert */
+    uint64_t look_ms;         /* end of the grouping window, or NEVER_MS if none is open */
+    bool has_due;             /* some alerts may be due for delivery */
+    uint64_t repeat_ms;       /* time of the next reminder of active alerts */
+    uint64_t repeat_id;       /* message ID of the pending reminder, or 0 if none is due */
+    uint64_t repeated;        /* in a multi-message reminder, change number of the last alert delivered, or 0 */
+    uint64_t repeated_on_way; /* next repeat_cursor, or 0 if the message in flight ends the reminder */
+    uint64_t try_ms;          /* earliest time of the next delivery attempt */
+    uint32_t wait_ms;         /* current retry delay, or 0 if the last attempt did not fail */
+    uint64_t on_way;          /* ID of the message being delivered, or 0 if none */
+    bool repeats;             /* the current message is a reminder */
+    bool is_plain;            /* omit check output and metadata, because the receiver rejected a message */
+    bool is_quiet;            /* quiet hours are in effect */
     struct notifier_values values;
-    uint32_t missed[NOTICE_KINDS]; /* of problems->missed, that it was told, and with the message on its way is */
+    /* alert_table.dropped as of the last delivered message, and as of the message in flight. */
+    uint32_t missed[NOTICE_KINDS];
     uint32_t missed_on_way[NOTICE_KINDS];
     uint64_t sent, failed;
-    char failing[ERR_TEXT_MAX]; /* "": it does not */
+    char failing[ERR_TEXT_MAX]; /* error of the latest delivery attempt, or "" if it did not fail */
 };
 
 struct notify {
     struct notify_hooks hooks;
     struct notices *notices;
-    struct problems *problems; /* of the notices */
+    struct problems *problems; /* owned by the tracker */
     const char *sender;
     bool is_leader;
-    uint64_t settle_ms; /* before that the registry may not be complete: nothing is sent while anything is unsure */
-    /* the change of the last problem that was; 0: sections or silences are others, so all are judged anew */
+    uint64_t settle_ms; /* until this time the registry may be incomplete, and unverified alerts block sending */
+    /* Change number of the last alert matched against the filters and silences. Reset to 0 to re-evaluate all. */
     uint64_t judged;
     struct notify_receiver notifiers[CONFIG_NOTIFY_MAX];
     struct list silences;
     size_t n_silences;
-    struct notice *listed; /* of the message that is made */
+    struct notice *listed; /* storage for the events of the most recently composed message */
 };
 
-/* May this node tell it? */
+/* The leader sends cluster-wide alerts, and every node sends its own local alerts. */
 static inline bool notify_is_ours(const struct notify *n, const struct problem *p)
 {
     return n->is_leader || !p->is_common;
 }
 
-/* Who believes that it is another way, and is not due to be told yet: bits of notifiers. */
+/* Returns the bitmask of notifiers that have not seen the alert's current state and for which it is not yet due. */
 static inline uint64_t notify_news(const struct notify *n, const struct problem *p)
 {
     return notify_is_ours(n, p) ? (problem_lasts(p) ? p->wanted & ~p->told : p->told) & ~p->due : 0;
 }
 
-/* It must wait: a silence, or quiet hours. */
+/* Returns true if a silence or quiet hours delay the alert. */
 static inline bool notify_is_held(const struct notify_receiver *to, const struct problem *p)
 {
     return p->is_silent || (to->is_quiet && p->severity < SEVERITY_CRITICAL);
 }
 
 /* notify.c */
-struct notify_receiver *notify_find(struct notify *n, const char *name); /* NULL: there is none */
-/* Looks who wants to know of problems that have changed, and opens their windows; as many as a turn has time for. True:
- * that were all. */
+struct notify_receiver *notify_find(struct notify *n, const char *name); /* returns NULL for an unknown name */
+/* Matches changed alerts against the notifiers' filters and opens grouping windows. The work per call is bounded;
+ * returns true once all alerts are evaluated. */
 bool notify_judge(struct notify *n, const struct loop_time *t);
 
-/* compose.c: all that is due, or (to->repeats) what still lasts. False: nothing is left to tell, or there is no
- * memory (`*code`). Valid until the next one, or notify_free. */
+/* Composes a message of the due alerts, or of the active alerts for a reminder. The message is valid until the next
+ * call or notify_free. Returns false if there is nothing to send, or if memory runs out (*code is then ERR_NOMEM). */
 bool notify_compose(struct notify *n, struct notify_receiver *to, const struct loop_time *t, struct notify_message *m,
                     int *code);
 
-/* state.c: a slice of what has to be kept, as much as a turn has time for. False: there is nothing at present. */
+/* Saves the next piece of delivery state to the store. Returns false if no save is due. */
 bool notify_keep(struct notify *n, const struct loop_time *t);
-uint64_t notify_keep_ms(const struct notify_receiver *from); /* when there is something to do */
+uint64_t notify_keep_ms(const struct notify_receiver *from); /* time of the next save, or NEVER_MS */
+/* Deletes a removed notifier's delivery state from the store. */
 void notify_forget(struct notify *n, struct notify_receiver *from);
 
 /* silence.c */
 #define SILENCE_KEY "all/silence/"
 bool silence_covers(const struct notify *n, const struct problem *p);
-/* Does a name or pattern, as somebody wrote it, mean this? Both are labels, or nearly. */
+/* Matches a service name or tag against a glob pattern, after normalising both with label_fold. */
 bool notify_matches(const char *pattern, const char *name);
+/* Removes expired silences. */
 void silences_turn(struct notify *n, const struct loop_time *t);
+/* Applies a silence read from the store. An empty value removes the silence, and an invalid one is ignored. */
 void silence_recall(struct notify *n, const char *service, const char *value, size_t len);
 void silences_free(struct notify *n);
 

@@ -1,4 +1,4 @@
-/* Silences: services of which nothing is told for a while. Each is kept under a key of its own, which every node may
+/* Silences suppress a service's notifications for a limited time. Each has its own store key, which any node may
  * write. */
 #include <fnmatch.h>
 #include <inttypes.h>
@@ -109,7 +109,7 @@ void silence_recall(struct notify *n, const char *service, const char *value, si
     struct notify_silence x = {.service = label_fold(service, folded), .until_us = strtoull(text, &end, 10)};
     x.note = *end == ' ' ? end + 1 : end;
     if (strchr("0123456789", text[0]) != NULL && strlen(x.note) <= SILENCE_NOTE_MAX)
-        (void)!set(n, &x, NULL); /* no memory: somebody is told too much */
+        (void)!set(n, &x, NULL); /* on failure, the service's alerts are merely not silenced */
 }
 
 void silences_turn(struct notify *n, const struct loop_time *t)

@@ -1,16 +1,16 @@
-/* What a notifier was told, and what it is still to be told, for who goes on after this process or node: a line for
- * each problem, with its notice, in as many values as it takes.
+/* Saves each notifier's delivered and pending alerts for the next process or leader. There is one line per alert, split
+ * over as many store values as needed.
  *
  *     notify/ops/00    3 0 1 3588300000000002 1797715814000000 1797715814000000 2 3 web a-1 http://:80/: HTTP 500
- *                      │ └ notify/alert_line.h, with how bad it was and when it began
- *                      └ 1: told, 2: due; 0: its window is open
+ *                      │ └ the event (notify/alert_line.h), with the alert's severity and start time
+ *                      └ flags: 1 notified, 2 due; 0 while the grouping window is open
  *
- * They are written when a window opens, when it ends and when the message is delivered, and once a second while more
- * happens: as many writes, however many problems there are. A turn writes one value. Problems that change meanwhile go
- * to the end of their list, so none is left out, and of two lines of one the later one holds.
+ * The state is saved when a window opens, when it closes, after delivery, and once per second while alerts change,
+ * regardless of their number. Each event loop iteration writes one value. An alert that changes during a save moves to
+ * the end of the list, so none is missed; if it appears twice, the later line wins.
  *
- * Who goes on looks itself whether a problem still lasts (notices_settle). Lines that it cannot read, of another
- * version, are left out: then somebody is told twice. */
+ * After loading, alert_tracker_verify checks which alerts are still active. Unparsable lines, such as those of another
+ * version, are skipped, which may duplicate a notification. */
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
@@ -19,7 +19,7 @@
 #include "notify/alert_line.h"
 #include "notify/private.h"
 
-#define WRITE_MS 1000 /* between two rounds, unless a message is delivered */
+#define WRITE_MS 1000 /* minimum interval between saves, except when a window closes or a message is delivered */
 enum { FLAG_TOLD = 1, FLAG_DUE = 2 };
 
 static void keep_value(struct notify *n, const struct notify_receiver *from, uint32_t index, const char *value,
@@ -40,7 +40,7 @@ static void write_line(const struct problem *p, int flags, struct buf *out)
     notice_line_write(&x, out);
 }
 
-/* The next value; the last one ends the round. */
+/* Writes the next store value of the notifier's state. After the last one, deletes values that are no longer used. */
 static void write_value(struct notify *n, struct notify_receiver *from)
 {
     struct notifier_values *v = &from->values;
@@ -104,7 +104,7 @@ void notify_forget(struct notify *n, struct notify_receiver *from)
     from->values = (struct notifier_values){.n = 0};
 }
 
-/* ── reading ── */
+/* ── loading ── */
 
 static void recall_line(struct notify *n, struct notify_receiver *to, char *line)
 {

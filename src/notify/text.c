@@ -1,5 +1,5 @@
-/* Messages as text. The summary has to say it all in a subject: where, then what, the worst first, as much as fits. The
- * text goes on with what has happened and when, how the services are now, and what to type next. */
+/* Renders messages as text. The summary serves as a mail subject: it names the services, then the events by severity,
+ * as far as they fit. The body adds each event with its time, the state of the services and suggested commands. */
 #include "notify/text.h"
 
 #include <inttypes.h>
@@ -11,17 +11,17 @@
 #include "base/duration.h"
 #include "base/utf8.h"
 
-#define LINE_MAX_BYTES 900 /* of syslog: RFC 3164 has 1024, with what comes before it */
+#define LINE_MAX_BYTES 900 /* leaves room for the header within syslog's 1024 bytes (RFC 3164) */
 #define US_PER_MS      1000
-#define AGE_MS         60000 /* what began less than that ago has just begun */
-#define NAMES_MAX      26    /* characters of the summary for the names of several services */
+#define AGE_MS         60000 /* the age of a failure is shown only from this age on */
+#define NAMES_MAX      26    /* maximum length of a list of service names in the summary */
 
-/* How each kind is told, in the order of the summary. */
+/* The wording for each event kind, in the order in which the summary lists them. */
 static const struct phrase {
     enum notice_kind kind;
-    const char *one;  /* "web: web-1 critical": the only one of its kind */
-    const char *many; /* "web: 12 instances critical", "web, db: 2 down" */
-    const char *said; /* "web: web-1 at 10.0.0.5:8080 has failed", in the text */
+    const char *one;  /* summary of a single event: "web: web-1 critical" */
+    const char *many; /* summary of several events: "web: 12 instances critical" */
+    const char *said; /* wording in the message body, after "web: web-1 at 10.0.0.5:8080" */
 } phrases[] = {
     {NOTICE_EMPTY, "down", "down", "is down: no instance is available"},
     {NOTICE_CRITICAL, "critical", "instances critical", "has failed"},
@@ -35,11 +35,11 @@ static const struct phrase {
 };
 #define N_PHRASES (sizeof(phrases) / sizeof(phrases[0]))
 
-/* ── the summary ── */
+/* ── summary ── */
 
 struct line {
     size_t len;
-    char text[512]; /* more than any two phrases */
+    char text[512]; /* scratch space, larger than any two phrases; the summary is truncated later */
 };
 
 static void add(struct line *l, const char *fmt, ...) PRINTF_LIKE(2, 3);
@@ -60,7 +60,7 @@ static const struct notice *first_of(const struct notify_message *m, enum notice
     return NULL;
 }
 
-/* What is known of the notice's service now? */
+/* Returns true if `n` is the message's latest event for its service, and so has the current instance counts. */
 static bool is_newest(const struct notify_message *m, const struct notice *n)
 {
     for (size_t i = 0; i < m->n_notices; i++) {
@@ -72,7 +72,7 @@ static bool is_newest(const struct notify_message *m, const struct notice *n)
     return true;
 }
 
-/* Of the only service. */
+/* Returns the latest number of registered instances, for a message about a single service. */
 static uint32_t n_registered(const struct notify_message *m)
 {
     for (size_t i = 0; i < m->n_notices; i++)
@@ -81,8 +81,8 @@ static uint32_t n_registered(const struct notify_message *m)
     return 0;
 }
 
-/* Does another phrase say it, too? Those who failed before the last one were told of already: "3 of 5" would be half
- * the truth. */
+/* When a service is down, the summary omits its critical instances. Some may have been reported earlier, so "3 of 5
+ * instances critical" would be misleading. */
 static bool is_said(const struct notify_message *m, enum notice_kind kind)
 {
     return m->n_services == 1 && kind == NOTICE_CRITICAL && m->n_by_kind[NOTICE_EMPTY] > 0 && n_registered(m) > 1;
@@ -104,7 +104,7 @@ static void add_phrase(struct line *l, const struct notify_message *m, const str
         add(l, "%" PRIu32 " %s", n, p->many);
 }
 
-/* Is it the first of its service? */
+/* Returns true if the event at index `at` is the first one for its service in the message. */
 static bool is_first(const struct notify_message *m, size_t at)
 {
     const char *service = m->notices[at].service;
@@ -114,7 +114,7 @@ static bool is_first(const struct notify_message *m, size_t at)
     return service != NULL;
 }
 
-/* "web: ", "db, mail +10: ", "registry: " */
+/* Appends the summary's prefix, such as "web: ", "db, mail +10: " or "registry: ". */
 static void add_where(struct line *l, const struct notify_message *m)
 {
     uint32_t n = 0;
@@ -158,17 +158,17 @@ char *notify_summary(const struct notify_message *m, char out[NOTIFY_SUMMARY_MAX
     return out;
 }
 
-/* ── the text ── */
+/* ── message body ── */
 
-/* Foreign text, as one line of UTF-8. */
+/* Appends untrusted text as one line of valid UTF-8, replacing control characters. */
 static void put_clean(struct buf *out, const char *text)
 {
     size_t len = strlen(text), n;
     for (const uint8_t *at = (const uint8_t *)text; len > 0; at += n, len -= n) {
         n = utf8_char_len(at, len);
-        bool is_control =
-            n == 0 || *at < ' ' || *at == 0x7f || (n == 2 && at[0] == 0xc2 && at[1] < 0xa0) ||
-            (n == 3 && at[0] == 0xe2 && at[1] == 0x80 && at[2] >= 0xa8 && at[2] <= 0xae); /* ends or turns a line */
+        bool is_control = n == 0 || *at < ' ' || *at == 0x7f || (n == 2 && at[0] == 0xc2 && at[1] < 0xa0) ||
+                          /* line separators, bidi controls */
+                          (n == 3 && at[0] == 0xe2 && at[1] == 0x80 && at[2] >= 0xa8 && at[2] <= 0xae);
         n = n == 0 ? 1 : n;
         if (is_control)
             buf_putc(out, *at == '\n' || *at == '\t' ? ' ' : '?');
@@ -185,7 +185,7 @@ static const struct phrase *phrase_of(enum notice_kind kind)
     return &phrases[i];
 }
 
-/* "web: web-1 at 10.0.0.5:8080" */
+/* Appends the event's subject, such as "web: web-1 at 10.0.0.5:8080". */
 static void put_subject(struct buf *out, const struct notice *n)
 {
     put_clean(out, n->service != NULL ? n->service : "registry");
@@ -233,10 +233,10 @@ static void put_services(struct buf *out, const struct notify_message *m, size_t
     }
 }
 
-/* What to type next, half asleep. */
+/* Suggests commands with which the operator can investigate or silence the alert. */
 static void put_advice(struct buf *out, const struct notify_message *m)
 {
-    const char *service = m->n_notices > 0 ? m->notices[0].service : NULL; /* the worst */
+    const char *service = m->n_notices > 0 ? m->notices[0].service : NULL; /* the first event is the most severe */
     if (m->severity == SEVERITY_INFO || m->n_notices == 0)
         return;
     buf_puts(out, "\nDetails: rollcall ");

@@ -1,31 +1,30 @@
-/* A message for people, and in the forms that others expect: mail, syslog, chat rooms, Alertmanager. Pure.
+/* Renders messages as plain text and for mail, syslog, chat services and Alertmanager. Performs no I/O.
  *
- * Names, and above all what checks have said, come from the network. No byte of them can end a header, begin a line, or
- * talk to a terminal. */
+ * Names and check output are untrusted. They are sanitised so that they cannot inject headers, lines or terminal
+ * control sequences. */
 #ifndef NOTIFY_TEXT_H
 #define NOTIFY_TEXT_H
 
 #include "notify/message.h"
 #include "notify/options.h"
 
-#define NOTIFY_SUMMARY_MAX 60 /* with its NUL: a subject of 70 characters */
+#define NOTIFY_SUMMARY_MAX 60 /* including the NUL; keeps a mail subject within 70 characters */
 
-/* "web: 3 of 5 instances critical": ASCII, one line. Returns out. */
+/* Writes a one-line ASCII summary, such as "web: 3 of 5 instances critical". Returns `out`. */
 char *notify_summary(const struct notify_message *m, char out[NOTIFY_SUMMARY_MAX]);
-/* What an operator wants to know at night, in a few lines that end with '\n'; at most `max` notices are listed, and as
- * many services. */
+/* Appends the human-readable message as newline-terminated lines. Lists at most `max` events and `max` services. */
 void notify_text(const struct notify_message *m, size_t max, struct buf *out);
-/* The summary and the reasons, as many as fit in a line of syslog, without its end. */
+/* Appends the summary and as many events as fit in one syslog line, without a newline. */
 void notify_line(const struct notify_message *m, struct buf *out);
 
 struct notify_mail {
-    const char *from; /* addresses as the configuration lets them pass */
+    const char *from; /* all addresses must have been validated by the configuration parser */
     const char *const *to;
     size_t n_to;
 };
-/* RFC 5322, ASCII only, with CRLF. No line begins with a dot. */
+/* Appends an RFC 5322 message in ASCII with CRLF line endings. No line begins with a dot. */
 void notify_mail(const struct notify_message *m, const struct notify_mail *mail, struct buf *out);
-/* What the webhook `to` gets, in its format. */
+/* Appends the webhook request body in the format configured in `to`. */
 void notify_body(const struct notify_message *m, const struct config_notify *to, struct buf *out);
 
 #endif

@@ -1,9 +1,9 @@
-/* The table of verbs and the way through it: find the verb, check that the client may and that the number of words
- * fits, run the row's handler. The handlers live in command_*.c, one file per group.
+/* Command dispatch: looks up the command, checks authorisation and the argument count, and calls the handler. The
+ * handlers are in command_*.c, one file per group.
  *
- * What can go wrong is all the client's doing, and every refusal says what would be right: an unknown verb names the
- * nearest one, a wrong number of words shows the usage. Bytes of an HTTP request end the connection: a web page must
- * not be able to register services by making a browser post to a loopback port. */
+ * Errors suggest a fix: the closest name for an unknown command, or the usage for a wrong argument count. An HTTP
+ * request closes the connection, so that a web page cannot register services by making a browser POST to a loopback
+ * port. */
 #include "protocol/command.h"
 
 #include <stdarg.h>
@@ -16,13 +16,13 @@
 #include "protocol/listing.h"
 #include "protocol/watch.h"
 
-#define WORD_SHOWN 40 /* bytes of a wrong word that an error repeats */
+#define WORD_SHOWN 40 /* maximum bytes of an invalid argument quoted in an error */
 #define ANY_NUMBER 0
 
 #define USAGE_ONE(keyword, name, usage, ...)  " [" usage "]"
 #define USAGE_MANY(keyword, name, usage, ...) " [" usage "]..."
 
-/* RENEW first: it is what a busy server hears, and the table is searched from the top. */
+/* The table is searched linearly, so RENEW, the most frequent command, comes first. */
 static const struct command table[] = {
     {"RENEW", 3, 3, 0, "<service> <id>",
      "renews a lease; returns its duration in seconds, or -NOLEASE if the instance is not registered", command_renew},
@@ -119,7 +119,7 @@ bool command_number(const struct resp_arg *a, uint64_t *out)
     return a->len > 0;
 }
 
-/* ── answers in one line ── */
+/* ── status and error replies ── */
 
 enum command_outcome command_fail_err(struct command_call *call, const struct err *e)
 {
@@ -185,7 +185,7 @@ static enum command_outcome wrong_number(const struct command *cmd, struct comma
                         given == 1 ? "" : "s", cmd->name, cmd->usage);
 }
 
-/* False after it has replied. */
+/* Checks that the client may run the command now. If not, writes an error reply and returns false. */
 static bool may_run(const struct command *cmd, struct command_call *call)
 {
     const struct command_client *client = call->client;

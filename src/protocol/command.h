@@ -1,11 +1,10 @@
-/* The verbs of the rollcall protocol, rollcall-protocol(7), as a table, and how a request becomes a reply. Pure: no
- * socket and no clock.
+/* The command table and request dispatch for rollcall-protocol(7). Performs no I/O and reads no clock.
  *
- *     words ──► command_run ──► COMMAND_REPLIED: the reply is in call->reply
- *                           └─► COMMAND_EVENT:   call->event goes to core_event; its EFFECT_REPLY to command_reply
+ *     argv ──► command_run ──► COMMAND_REPLIED: the reply is in call->reply
+ *                          └─► COMMAND_EVENT:   pass call->event to core_event, and its reply to command_reply
  *
- * Verbs that read (COMMAND_READS) see the connection's own writes only if these are answered already: the caller waits
- * for them first. Control thread only. */
+ * Before running a COMMAND_READS command, the caller must wait for the replies to the connection's earlier writes, so
+ * that a client reads its own writes. Control thread only. */
 #ifndef PROTOCOL_COMMAND_H
 #define PROTOCOL_COMMAND_H
 
@@ -21,7 +20,7 @@
 #include "registry/changelog.h"
 #include "registry/registry.h"
 
-#define CLIENT_NAME_MAX 64 /* bytes of a connection's name, NUL included */
+#define CLIENT_NAME_MAX 64 /* maximum size of a connection name, including the NUL */
 
 struct listing;
 struct notice;
@@ -29,51 +28,51 @@ struct notices;
 struct notify;
 struct watch;
 
-/* How nodes of a cluster recognise each other; see cluster/cluster.h, whose functions these are. */
+/* Callbacks for mutual authentication of cluster nodes, implemented by cluster/cluster.h. */
 struct command_cluster {
     void *arg;
     bool (*knows_token)(void *arg, const char *token);
     const char *(*token_of)(void *arg, const char *node);
 };
 
-/* Those who are told of failures (command_server.notify decides when). */
+/* Access to the notifiers, for NOTIFY TEST. */
 struct command_notifiers {
     void *arg;
-    /* Sends a sample to the one of that name, at once. The reply to `request`, which command_write_test writes, comes
-     * by control_answer, also from within. */
+    /* Sends a test message through the named notifier. Replies to `request` with protocol_server_reply and
+     * command_write_test, possibly before returning. */
     void (*test)(void *arg, const char *name, uint64_t request);
 };
 
-/* What all connections share; everything is borrowed. */
+/* State shared by all connections. All pointers are borrowed. */
 struct command_server {
     struct registry *registry;
     struct publisher *publisher;
-    const struct residents *residents; /* NULL: host names are not resolved */
+    const struct residents *residents; /* NULL if host names are not resolved */
     const struct changes *changes;
     const struct notices *notices;
     struct notify *notify;
-    const struct registry_options *options; /* bounds of leases, sizes of descriptions */
-    const struct loop_time *time;           /* of this turn, kept current by the owner */
+    const struct registry_options *options; /* limits on lease durations and instance spec sizes */
+    const struct loop_time *time;           /* time of the current event loop iteration */
     const char *version;
-    const char *password;        /* NULL: AUTH is not needed */
+    const char *password;        /* NULL if authentication is not required */
     metrics_collect_fn *collect; /* emits all metrics of the server, for INFO */
     void *collect_arg;
-    const struct command_cluster *cluster; /* NULL: this server is alone */
+    const struct command_cluster *cluster; /* NULL on a standalone server */
     const struct command_notifiers *notifiers;
-    bool is_starting; /* it does not know yet all that is registered: COMMAND_COPY waits */
+    bool is_starting; /* the registry is still loading, so COMMAND_NEEDS_SYNC commands are rejected */
 };
 
-/* What a connection is. */
+/* Per-connection protocol state. */
 struct command_client {
-    uint64_t id; /* unique for the life of the process; its session, too */
+    uint64_t id; /* unique within the process's lifetime; also serves as the session ID */
     bool is_resp3, is_authenticated;
-    bool has_session;    /* an instance was registered with SESSION: the end of the connection is an event */
-    bool is_node;        /* another node of the cluster: it passes requests on, and does nothing else */
-    uint8_t address_len; /* of its address: 4 or 16, or 0: it came by no network */
+    bool has_session;    /* the client used REGISTER ... SESSION, so the registry must learn of a disconnect */
+    bool is_node;        /* the client is another cluster node, which may only proxy requests */
+    uint8_t address_len; /* 4 for IPv4, 16 for IPv6, or 0 for a Unix socket */
     uint8_t address[16];
     uint32_t auth_failures;
-    struct watch *watch;     /* owned; NULL: neither WATCH nor SUBSCRIBE */
-    struct listing *listing; /* owned; the rest of a LIST, to be written before anything else. NULL: none */
+    struct watch *watch;     /* owned; NULL unless WATCH or SUBSCRIBE is active */
+    struct listing *listing; /* owned; an unfinished LIST reply that must precede other output, or NULL */
     char name[CLIENT_NAME_MAX];
 };
 
@@ -81,67 +80,68 @@ void command_client_init(struct command_client *c, uint64_t id);
 void command_client_fini(struct command_client *c);
 
 enum command_flag {
-    COMMAND_READS = 1 << 0,  /* waits until earlier writes of the connection are answered */
+    COMMAND_READS = 1 << 0,  /* runs only after the connection's earlier writes have been answered */
     COMMAND_OPEN = 1 << 1,   /* allowed before AUTH */
-    COMMAND_QUIET = 1 << 2,  /* from Redis clients; not in HELP's list */
-    COMMAND_BINARY = 1 << 3, /* its words may hold any byte */
-    COMMAND_COPY = 1 << 4,   /* tells of what is registered: ERR_UNAVAILABLE until all of that is known */
+    COMMAND_QUIET = 1 << 2,  /* omitted from HELP's list: for Redis compatibility or internal use */
+    COMMAND_BINARY = 1 << 3, /* arguments may contain NUL bytes */
+    COMMAND_COPY = 1 << 4,   /* fails with ERR_UNAVAILABLE until the registry is fully loaded */
 };
 
 struct command_call {
     const struct command_server *server;
     struct command_client *client;
-    const struct resp_arg *argv; /* terminated; argv[0] is the verb */
+    const struct resp_arg *argv; /* NUL-terminated arguments; argv[0] is the command name */
     size_t argc;
     struct resp_writer reply;
-    /* of COMMAND_EVENT: all but `request`, which is the number of a PASS; points into argv. Release after core_event */
+    /* Set for COMMAND_EVENT; points into argv. The caller assigns `request` (for PASS, it initially holds the peer's
+     * request number), and calls command_event_release after core_event. */
     struct event event;
 };
 
 enum command_outcome {
     COMMAND_REPLIED,
     COMMAND_EVENT,
-    COMMAND_TEST,  /* command_notifiers.test is to be called, with argv[2] */
-    COMMAND_CLOSE, /* replied; the connection ends when that is sent */
+    COMMAND_TEST,  /* the caller must call command_notifiers.test with argv[2] */
+    COMMAND_CLOSE, /* the reply is written; close the connection after sending it */
 };
 
 struct command {
-    const char *name;  /* upper case */
-    uint8_t min, max;  /* words, the verb included; max 0: no limit */
-    unsigned flags;    /* enum command_flag */
-    const char *usage; /* what follows the verb */
-    const char *help;  /* one line */
+    const char *name;  /* in upper case */
+    uint8_t min, max;  /* bounds on argc, which includes the command name; max 0 means unlimited */
+    unsigned flags;    /* bitmask of enum command_flag */
+    const char *usage; /* argument syntax, without the command name */
+    const char *help;  /* one-line description */
     enum command_outcome (*run)(struct command_call *call);
 };
 
-/* Every verb, for HELP, COMMAND and the tests of the manual. */
+/* Returns all commands and stores their number in *n. Used by HELP, COMMAND and the tests of the manual. */
 const struct command *command_table(size_t *n);
-/* In any case; NULL if there is none. */
+/* Looks up a command by name, ignoring case. Returns NULL if it is unknown. */
 const struct command *command_find(const struct resp_arg *verb);
 
-/* Whether a NUL byte in a word is refused; also of an unknown verb (NULL). */
+/* Returns true if the command's arguments must not contain NUL bytes. `cmd` is NULL for an unknown command. */
 bool command_takes_text(const struct command *cmd);
 
-/* Runs `cmd` (NULL: an unknown verb), argc >= 1. An error is a reply like any other. */
+/* Runs `cmd`, which is NULL for an unknown command. Requires argc >= 1. Errors are written as replies. */
 enum command_outcome command_run(const struct command *cmd, struct command_call *call);
-/* Does it ask for the state of the whole cluster, and may it? Then the caller runs it after an EVENT_SYNC. Of `call`
- * only server, client, argv and argc are looked at; the words need not be terminated. */
+/* Returns true for an authorised LIST ... CONSISTENT, which the caller must run after an EVENT_SYNC. Reads only server,
+ * client, argv and argc from `call`; the arguments need not be NUL-terminated. */
 bool command_is_consistent(const struct command *cmd, const struct command_call *call);
-/* What came of a sample message. */
+/* The result of NOTIFY TEST, which command_write_test writes as the reply. */
 struct command_test {
-    const char *name; /* of the notifier */
+    const char *name; /* the notifier's name */
     bool is_delivered;
     uint32_t took_ms;
-    const char *why, *remedy, *exchange; /* as struct notifier_result has them */
+    const char *why, *remedy, *exchange; /* see struct notifier_result */
 };
 void command_write_test(struct resp_writer *w, const struct command_test *t);
-/* What was worth telling somebody, as a map: of EVENTS, and of a watch. */
+/* Writes an alert event as a RESP map, for EVENTS and WATCH ... EVENTS. */
 void command_write_notice(struct resp_writer *w, const struct notice *n);
-/* Releases what the event of COMMAND_EVENT holds. */
+/* Releases the references held by the event that a command returned with COMMAND_EVENT. */
 void command_event_release(struct event *ev);
-/* The reply to a write of that type. */
+/* Encodes the registry's reply to an event of the given type as RESP. */
 void command_reply(enum event_type type, const struct effect *reply, struct resp_writer *w);
-/* The same for what another node has passed on: any time, in any order. */
+/* Encodes the reply to a proxied request (PASS). It carries the request number, so replies may be sent in any order. */
 void command_pass_reply(uint32_t number, const struct effect *reply, struct resp_writer *w);
 
 #endif

@@ -1,16 +1,15 @@
-/* The verbs about the connection itself: who it is, which protocol it speaks, whether it may. Their replies do not
- * depend on the registry, so they never wait.
+/* Connection commands: client name, protocol version and authentication. They do not use the registry, so they never
+ * wait.
  *
- * What can go wrong: a wrong password. It is compared in constant time and costs the client nothing but the answer;
- * guessing is for the operator to see in the log of the listener's edge, and hopeless against a password worth the
- * name. */
+ * Passwords are compared in constant time. Failed attempts are logged by the server but not throttled, because guessing
+ * a strong password is infeasible. */
 #include <ctype.h>
 #include <string.h>
 
 #include "protocol/command_private.h"
 #include "protocol/watch.h"
 
-/* True if `given` is the password; takes as long for a near miss as for a far one. */
+/* Compares `input` with the password. The time taken does not depend on how many bytes match. */
 static bool is_password(const char *password, const struct resp_arg *given)
 {
     size_t len = strlen(password);
@@ -21,7 +20,7 @@ static bool is_password(const char *password, const struct resp_arg *given)
     return differs == 0;
 }
 
-/* Redis clients name the user "default". Returns false after it has replied. */
+/* The only user is "default", as Redis clients expect. On failure, writes an error reply and returns false. */
 static bool authenticate(struct command_call *call, const struct resp_arg *user, const struct resp_arg *given)
 {
     const char *password = call->server->password;
@@ -83,7 +82,7 @@ static void hello_reply(struct command_call *call)
     resp_array(w, 0);
 }
 
-/* HELLO [2|3 [AUTH user password] [SETNAME name]]; nothing changes unless all of it is right. */
+/* HELLO [2|3 [AUTH user password] [SETNAME name]]. The protocol version changes only if all arguments are valid. */
 enum command_outcome command_hello(struct command_call *call)
 {
     bool is_resp3 = call->client->is_resp3;
@@ -135,7 +134,7 @@ enum command_outcome command_client_verb(struct command_call *call)
     return COMMAND_REPLIED;
 }
 
-/* In a RESP2 subscription every frame is an array, the answer to PING too. */
+/* A RESP2 subscriber expects every frame to be an array, including the reply to PING. */
 enum command_outcome command_ping(struct command_call *call)
 {
     const struct resp_arg *message = call->argc > 1 ? &call->argv[1] : NULL;

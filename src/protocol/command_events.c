@@ -1,11 +1,11 @@
-/* What was worth telling somebody, and for which services nobody is to be told for a while: EVENTS and SILENCE. */
+/* EVENTS, which lists the alert history, and SILENCE, which temporarily suppresses notifications. */
 
 #include "base/duration.h"
 #include "notify/alert_event.h"
 #include "notify/notify.h"
 #include "protocol/command_private.h"
 
-#define EVENTS_SHOWN   100 /* unless COUNT says otherwise */
+#define EVENTS_SHOWN   100 /* number of events returned if COUNT is omitted */
 #define US_PER_S       1000000
 #define SILENCE_MS_MAX (UINT64_C(366) * 24 * 3600 * 1000)
 
@@ -35,7 +35,7 @@ void command_write_notice(struct resp_writer *w, const struct notice *n)
 enum command_outcome command_events(struct command_call *call)
 {
     const struct command_server *s = call->server;
-    size_t count_at = call->argc >= 3 ? call->argc - 2 : 0; /* where COUNT stands, 0: nowhere */
+    size_t count_at = call->argc >= 3 ? call->argc - 2 : 0; /* argv index of COUNT, or 0 if absent */
     const char *service = call->argc == 2 || call->argc == 4 ? call->argv[1].text : NULL;
     char folded[SERVICE_NAME_MAX + 1] = "";
     uint64_t count = EVENTS_SHOWN, n = 0;

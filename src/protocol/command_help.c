@@ -1,5 +1,5 @@
-/* The verbs that describe the server: INFO's metrics, HELP's usage, and what Redis clients and tools ask on their own,
- * answered from the same table so that redis-cli completes and hints our verbs. */
+/* Introspection commands: INFO, HELP, and COMMAND and CONFIG, which Redis clients send automatically. COMMAND is
+ * answered from the command table, so redis-cli can complete rollcall's commands and show hints. */
 #include <ctype.h>
 #include <fnmatch.h>
 #include <stdarg.h>
@@ -13,7 +13,7 @@
 
 #define INFO_TEXT_MAX 65536
 
-/* Lists only the sections that this server has, which depend on its configuration. */
+/* Reports an unknown INFO section and lists the available ones, which depend on the configuration. */
 static void no_section(struct command_call *call, const struct buf *sections)
 {
     char list[256] = "";
@@ -112,7 +112,7 @@ static void write_lower(struct resp_writer *w, const char *name)
     resp_bulk(w, lower, i);
 }
 
-/* Redis: name, arity (negative: at least), flags, and where the keys are: nowhere. */
+/* Writes a Redis COMMAND entry: name, arity (negative for a minimum), flags, and three key positions, all 0. */
 static void write_command(struct resp_writer *w, const struct command *cmd)
 {
     resp_array(w, 6);
@@ -137,7 +137,7 @@ static void write_docs(struct resp_writer *w, const struct command *cmd)
     resp_field_text(w, "group", "generic");
 }
 
-/* COMMAND INFO: the named verbs, null for one that is not there. */
+/* COMMAND INFO: describes the named commands, or all commands. An unknown name yields null. */
 static void write_commands(struct command_call *call, size_t from)
 {
     size_t n;
@@ -155,7 +155,7 @@ static void write_commands(struct command_call *call, size_t from)
     }
 }
 
-/* COMMAND DOCS: a map, without the verbs that are not there. */
+/* COMMAND DOCS: replies with a map by command name, omitting unknown names. */
 static void write_all_docs(struct command_call *call)
 {
     size_t n, known = 0;

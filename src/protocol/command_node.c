@@ -1,10 +1,11 @@
-/* The verbs by which nodes of a cluster speak to each other; protocol/peer_codec.h is the other end. A node knows the
- * token of another process from etcd: who shows it may read etcd, and so speak for a node. The answer is the token of
- * the asking node, which proves the same of this side. From then on the connection has the verb PASS and next to
- * nothing else, whatever the server's password.
+/* NODE and PASS, the commands between cluster nodes. protocol/peer_codec.h is the client side.
  *
- * What can go wrong: another process has taken the address, or the name, since etcd was read. Then the tokens differ,
- * the asking node is told so, and decides again. */
+ * Each process stores a token in etcd. The connecting node presents this node's token, which proves that it can read
+ * etcd, and the reply contains the connecting node's token as proof in return. The connection may then use PASS, but
+ * hardly any other command, regardless of the server's password.
+ *
+ * If another process has taken over the address or node name since etcd was read, the tokens differ. The connecting
+ * node then gets an error and re-evaluates its request. */
 #include "protocol/command_private.h"
 #include "protocol/peer_codec.h"
 
@@ -27,7 +28,7 @@ enum command_outcome command_node(struct command_call *call)
     return COMMAND_REPLIED;
 }
 
-/* The verb that is passed on, if it is one that may be, with as many words as it takes. */
+/* Returns the command wrapped in PASS, or NULL unless it is RENEW or REPORT with a valid argument count. */
 static const struct command *passed_verb(const struct command_call *call)
 {
     const struct command *cmd = command_find(&call->argv[2]);
@@ -38,7 +39,7 @@ static const struct command *passed_verb(const struct command_call *call)
     return cmd;
 }
 
-/* PASS <number> RENEW|REPORT ...: the reply is an array of the number and the lease's seconds, or an error. */
+/* PASS <number> RENEW|REPORT ... The reply is [number, lease duration in seconds] or [number, error]. */
 enum command_outcome command_pass(struct command_call *call)
 {
     const struct command *cmd = passed_verb(call);

@@ -1,4 +1,4 @@
-/* NOTIFY: those who are told of failures, and a sample for one of them. */
+/* NOTIFY lists the notifiers, and NOTIFY TEST sends a test message through one of them. */
 #include "notify/notify.h"
 #include "protocol/command_private.h"
 

@@ -1,4 +1,4 @@
-/* Shared by the files of the command table: the handlers, and helpers to answer in one line. */
+/* Internal declarations for the command table: the handlers, and helpers for arguments and simple replies. */
 #ifndef PROTOCOL_COMMAND_PRIVATE_H
 #define PROTOCOL_COMMAND_PRIVATE_H
 
@@ -6,7 +6,7 @@
 
 typedef enum command_outcome command_handler(struct command_call *call);
 
-/* command_write.c: they change the registry */
+/* command_write.c: commands that modify the registry */
 command_handler command_register, command_renew, command_deregister, command_drain, command_report;
 /* command_read.c */
 command_handler command_pick, command_list, command_regions;
@@ -14,26 +14,26 @@ command_handler command_pick, command_list, command_regions;
 command_handler command_watch, command_subscribe, command_unsubscribe, command_psubscribe, command_punsubscribe;
 /* command_events.c */
 command_handler command_events, command_silence;
-/* command_client.c: the connection itself */
+/* command_client.c: connection management */
 command_handler command_ping, command_echo, command_auth, command_hello, command_client_verb, command_select,
     command_reset, command_quit;
-/* command_node.c: for other nodes */
+/* command_node.c: commands between cluster nodes */
 command_handler command_node, command_pass;
 /* command_notify.c */
 command_handler command_notify;
 /* command_help.c */
 command_handler command_info_verb, command_help, command_command, command_config;
 
-/* "-WORD text" for a code of base/err.h. */
+/* These write an error reply ("-PREFIX message", for a code from base/err.h) or "+OK", and return COMMAND_REPLIED. */
 enum command_outcome command_fail(struct command_call *call, int code, const char *fmt, ...) PRINTF_LIKE(3, 4);
 enum command_outcome command_fail_err(struct command_call *call, const struct err *e);
 enum command_outcome command_ok(struct command_call *call);
-/* "argument 3 (PASING) must be ...": `at` counts words after the verb from 1. */
+/* Replies with an error saying that argv[at] is invalid and what was expected instead. */
 enum command_outcome command_bad_word(struct command_call *call, size_t at, const char *wanted);
 
-/* A word equals a keyword, in any case. */
+/* Returns true if the argument equals the keyword, ignoring case. */
 bool command_is(const struct resp_arg *a, const char *keyword);
-/* A decimal number without sign, at most 2^64-1. False if it is none. */
+/* Parses an unsigned 64-bit decimal number. Returns false if the argument is invalid or overflows. */
 bool command_number(const struct resp_arg *a, uint64_t *out);
 
 #endif

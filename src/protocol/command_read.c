@@ -1,8 +1,6 @@
-/* The verbs that read the registry: PICK, for whoever wants one address, LIST, for whoever wants to know, and REGIONS,
- * for whoever wants to know where clients are sent. Replies are maps by
- * field name (flat arrays in RESP2), so that later fields do not move earlier ones.
- *
- * What can go wrong: nobody is there to be picked, or there is no memory to begin a list. */
+/* Commands that read the registry: PICK selects one instance, LIST lists services or instances, and REGIONS shows which
+ * regions serve each region's clients. LIST and REGIONS use maps (flat arrays in RESP2), so fields can be added without
+ * breaking clients. */
 
 #include "protocol/command_private.h"
 #include "protocol/listing.h"
@@ -39,7 +37,7 @@ enum command_outcome command_pick(struct command_call *call)
     if (!pick_options(call, &wanted.tag, &wanted.port))
         return COMMAND_REPLIED;
     r = publish_pick(call->server->publisher, &wanted, &pick, &e);
-    if (r == ERR_NOTFOUND) { /* not the client's mistake: there is nobody now */
+    if (r == ERR_NOTFOUND) { /* no instance is available, which is not a client error */
         resp_error(&call->reply, err_word(ERR_UNAVAILABLE), e.text);
         return COMMAND_REPLIED;
     }
@@ -56,7 +54,7 @@ enum command_outcome command_pick(struct command_call *call)
 
 /* ── LIST ── */
 
-#define LISTING_AT_ONCE 16384 /* bytes; the rest of a longer list comes by and by */
+#define LISTING_AT_ONCE 16384 /* bytes written immediately; the rest of a longer list is streamed */
 
 bool command_is_consistent(const struct command *cmd, const struct command_call *call)
 {
@@ -64,7 +62,7 @@ bool command_is_consistent(const struct command *cmd, const struct command_call 
            !call->client->is_node && (call->client->is_authenticated || call->server->password == NULL);
 }
 
-/* LIST [<service>] [CONSISTENT]: with the last word this runs after EVENT_SYNC, see command_is_consistent. */
+/* LIST [<service>] [CONSISTENT]. With CONSISTENT, the caller has already completed an EVENT_SYNC. */
 enum command_outcome command_list(struct command_call *call)
 {
     struct listing *listing;
@@ -88,7 +86,7 @@ enum command_outcome command_list(struct command_call *call)
 
 /* ── REGIONS ── */
 
-/* The region's own first. */
+/* Writes the percentage of this region's traffic that each region serves, starting with the region itself. */
 static void write_shares(struct command_call *call, const struct publish_shares *now, size_t region)
 {
     const uint8_t *shares = &now->shares[region * now->n];

@@ -1,10 +1,10 @@
-/* The registry's answer to a write as the protocol's reply. Apart from the verbs, because whoever keeps replies in
- * order needs this and nothing else of them. */
+/* Encodes the registry's reply to a write as RESP. This is a separate file because reply_fifo.c needs it without the
+ * command handlers. */
 #include "protocol/command.h"
 
 #define MS_PER_S 1000
 
-/* Whole seconds, rounded up: a lease of 500 ms is not none. */
+/* Rounds up to whole seconds, so that a 500 ms lease is not reported as 0 (permanent). */
 static uint64_t seconds(uint32_t ms)
 {
     return ((uint64_t)ms + MS_PER_S - 1) / MS_PER_S;
@@ -40,7 +40,7 @@ void command_reply(enum event_type type, const struct effect *reply, struct resp
     case EVENT_TIME:
         resp_simple(w, "OK");
         break;
-    case EVENT_SYNC: /* the reply is what was asked after it */
+    case EVENT_SYNC: /* no output: the command that waited for the sync writes the reply */
         break;
     }
 }

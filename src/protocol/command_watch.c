@@ -1,5 +1,5 @@
-/* WATCH and the verbs of Redis' subscriptions. They only say what the connection wants to see; the frames come from
- * watch_pump, which the owner of the connection calls when there is something new and room to write it. */
+/* WATCH and the Redis Pub/Sub commands. They only set up the watch. The server calls watch_pump to write frames when
+ * there are changes and the output buffer has room. */
 #include <string.h>
 
 #include "protocol/command_private.h"
@@ -14,8 +14,8 @@ static enum command_outcome no_memory(struct command_call *call)
 enum command_outcome command_watch(struct command_call *call)
 {
     bool of_events = call->argc % 2 == 1 && call->argc > 1 && command_is(&call->argv[2], "EVENTS");
-    size_t n = call->argc - of_events;            /* words without that one */
-    size_t from_at = n >= 3 ? call->argc - 2 : 0; /* where FROM stands, 0: nowhere */
+    size_t n = call->argc - of_events;            /* argument count without the EVENTS keyword */
+    size_t from_at = n >= 3 ? call->argc - 2 : 0; /* argv index of FROM, or 0 if absent */
     const char *service = n % 2 == 0 && !command_is(&call->argv[1], "*") ? call->argv[1].text : NULL;
     uint64_t from = 0;
     struct watch *watch;
@@ -65,7 +65,7 @@ static void confirm(struct command_call *call, const char *what, const char *cha
     resp_int(&call->reply, w == NULL ? 0 : watch_n_channels(w));
 }
 
-/* All names are checked before the first one counts. */
+/* Validates all names before subscribing to any of them. */
 static enum command_outcome subscribe(struct command_call *call, bool is_pattern)
 {
     struct command_client *c = call->client;
@@ -89,7 +89,7 @@ static enum command_outcome subscribe(struct command_call *call, bool is_pattern
     return r != 0 ? no_memory(call) : COMMAND_REPLIED;
 }
 
-/* Redis confirms each, and a single null when there was none to end. */
+/* Like Redis, confirms each channel separately, or once with a null channel if there were no subscriptions. */
 static enum command_outcome unsubscribe(struct command_call *call, bool is_pattern)
 {
     const char *what = is_pattern ? "punsubscribe" : "unsubscribe";

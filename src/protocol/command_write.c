@@ -1,16 +1,16 @@
-/* The verbs that change the registry. Each turns its words into an event; the registry checks names and answers by an
- * effect (command_reply.c). What is checked here is what the registry never sees: keywords, numbers, durations. */
+/* Commands that modify the registry. Each parses its keywords, numbers and durations into an event. The registry
+ * validates the names and returns the result as an effect, which command_reply.c encodes. */
 #include <stdio.h>
 
 #include "base/duration.h"
 #include "base/nearest.h"
 #include "protocol/command_private.h"
 
-#define SHOWN 40 /* bytes of a wrong word that an error repeats */
+#define SHOWN 40 /* maximum bytes of an invalid argument quoted in an error */
 
 /* ── REGISTER ── */
 
-/* The words of a REGISTER by kind; they point into argv. */
+/* The parsed arguments of REGISTER. The strings point into argv. */
 struct register_words {
     struct description_input in;
     const char *tags[RESP_ARGS_MAX], *checks[RESP_ARGS_MAX];
@@ -39,13 +39,13 @@ static enum command_outcome register_unknown(struct command_call *call, size_t a
                         call->argv[at].text, names);
 }
 
-/* The options from argv[4] on. Returns false after it has replied. */
+/* Parses the options from argv[4] on. On failure, writes an error reply and returns false. */
 static bool register_parse(struct command_call *call, struct register_words *w)
 {
     const struct attribute_lists lists = {w->tags, w->checks, w->meta, w->ports, w->region_addresses};
 
     for (size_t i = 4, next; i < call->argc; i = next) {
-        int initial = call->argv[i].text[0] & ~0x20; /* in upper case; rejects most rows without a call */
+        int initial = call->argv[i].text[0] & ~0x20; /* upper-case first letter, to skip most string comparisons */
         enum attribute_id o = 0;
         while (o < N_REGISTER_OPTIONS &&
                (initial != attribute_table[o].keyword[0] || !command_is(&call->argv[i], attribute_table[o].keyword)))
@@ -113,7 +113,7 @@ enum command_outcome command_register(struct command_call *call)
     return COMMAND_EVENT;
 }
 
-/* ── the others ── */
+/* ── RENEW, DEREGISTER, DRAIN, REPORT ── */
 
 static void begin(struct command_call *call, enum event_type type)
 {

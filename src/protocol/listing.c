@@ -1,10 +1,7 @@
-/* Writes the reply to LIST piece by piece.
+/* Writes the reply to LIST: first the array length, then as many items from a registry cursor as each call's budget
+ * allows. Most lists need only one call.
  *
- * The happy path: the array's length is known when the list begins, and written first; then item after item, behind the
- * cursor, as many as the budget allows. Most lists are done in one piece.
- *
- * What can go wrong: services, or instances, go before their turn. The array then ends with as many nulls, because its
- * length was promised. Those that come meanwhile may take their places. */
+ * If items are removed before the cursor reaches them, newly added items or nulls fill the announced length. */
 #include "protocol/listing.h"
 
 #include <stdlib.h>
@@ -15,17 +12,17 @@
 
 struct listing {
     struct registry_cursor cursor;
-    uint64_t left; /* items of the array still to be written */
+    uint64_t left; /* array items still to be written */
     bool has_begun, is_of_services;
 };
 
-/* Seconds until then; 0: it has come, or never comes. */
+/* Returns the seconds until `then_ms`, rounded up, or 0 if that time has passed or is UINT64_MAX (never). */
 static uint64_t until_s(uint64_t now_ms, uint64_t then_ms)
 {
     return then_ms > now_ms && then_ms != UINT64_MAX ? (then_ms - now_ms + MS_PER_S - 1) / MS_PER_S : 0;
 }
 
-/* Only of a service that has one. */
+/* Lists the `n` regions whose traffic spills over to other regions. The field is omitted if there are none. */
 static void write_spilling(struct resp_writer *w, const struct publisher *p, const struct service *s, size_t n)
 {
     const char *name;
@@ -38,7 +35,7 @@ static void write_spilling(struct resp_writer *w, const struct publisher *p, con
             resp_text(w, name);
 }
 
-#define SERVICE_FIELDS 5 /* beside one per state, and the regions that spill over */
+#define SERVICE_FIELDS 5 /* not counting the per-state counts and the optional spillover field */
 
 static void write_service(struct resp_writer *w, const struct publisher *p, const struct service *s, uint64_t now_ms)
 {
@@ -119,7 +116,8 @@ static void write_attribute(struct resp_writer *w, const struct description *d, 
         write_items(w, d, id);
 }
 
-/* How long its lease lasts still, or who knows that. A node of a cluster lets it go a little later than it promised. */
+/* Writes the remaining lease time, or the owner if another node holds the lease. The time is capped at the lease
+ * duration, because a cluster node expires leases slightly later than promised. */
 static void write_lease_end(struct resp_writer *w, const struct instance *i, uint64_t now_ms)
 {
     if (i->owner != NULL) {
@@ -135,7 +133,7 @@ static void write_lease_end(struct resp_writer *w, const struct instance *i, uin
         resp_int(w, left_s < lease_s ? left_s : lease_s);
 }
 
-/* What the name of its host stands for, and why that is not known, or may be no longer true. */
+/* Writes the addresses to which the instance's host name resolves, and the lookup error, if any. */
 static void write_host(struct resp_writer *w, const struct command_server *s, const struct instance *i)
 {
     const struct host_addresses *a = registry_addresses(s->registry, i);
@@ -186,7 +184,7 @@ static void write_instance(struct resp_writer *w, const struct command_server *s
     write_checks(w, i, now_ms);
 }
 
-/* ── the list ── */
+/* ── iteration ── */
 
 int listing_new(const struct command_server *s, const char *service, struct listing **out)
 {

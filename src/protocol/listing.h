@@ -1,8 +1,9 @@
-/* The reply to LIST, written in pieces: a registry may be larger than what a connection may have in its output. Pure;
- * control thread only.
+/* Writes the reply to LIST incrementally, because it may exceed a connection's output limit. Performs no I/O; control
+ * thread only.
  *
- * Each service, or instance, is written as it is when its turn comes. Each that was there at the beginning and was not
- * removed since is written once. The array's length is that of the beginning: what is missing at the end is null. */
+ * Each service or instance appears in its state at the time it is written. Every item that exists throughout the
+ * listing appears once. The array length is fixed at the start, so the array is padded with nulls if items were
+ * removed. */
 #ifndef PROTOCOL_LISTING_H
 #define PROTOCOL_LISTING_H
 
@@ -13,10 +14,10 @@
 
 struct listing;
 
-/* `service` NULL: the services. A service that is not there has no instances. ERR_NOMEM. */
+/* Lists the instances of `service` (none if it is unknown), or all services if it is NULL. Returns 0 or ERR_NOMEM. */
 int listing_new(const struct command_server *s, const char *service, struct listing **out) MUST_CHECK;
-void listing_free(struct listing *l); /* NULL is allowed; before the registry */
-/* Writes about `budget` (not 0) bytes. True: that was the last piece, or the output has failed. */
+void listing_free(struct listing *l); /* call before freeing the registry; accepts NULL */
+/* Writes about `budget` bytes, which must be nonzero. Returns true when the list is complete or the buffer failed. */
 bool listing_pump(struct listing *l, const struct command_server *s, struct resp_writer *out, size_t budget);
 
 #endif

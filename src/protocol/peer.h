@@ -1,5 +1,5 @@
-/* How a node asks the owner of a lease. cluster/io/peers.h does so over kept connections of the rollcall protocol; the
- * simulation by messages on virtual time. */
+/* The interface through which a node proxies requests to a lease's owner. cluster/io/peers.h implements it with
+ * persistent protocol connections, and the simulation with messages on virtual time. */
 #ifndef PROTOCOL_PEER_H
 #define PROTOCOL_PEER_H
 
@@ -9,29 +9,29 @@
 
 #define PEER_TOKEN_MAX 33 /* 32 hexadecimal digits and a NUL */
 
-/* Where a node is, and how it is known: as its key in etcd has it. */
+/* A node's identity and address, as stored under its key in etcd. */
 struct peer_address {
-    const char *node;    /* its name */
-    const char *address; /* "10.0.0.5:5380", "[2001:db8::5]:5380" */
-    /* of that process. Who knows it can read etcd, and so may speak for a node; the answer to it is the asking node's
-     * own token, which proves the same of the other side */
+    const char *node;    /* node name */
+    const char *address; /* such as "10.0.0.5:5380" or "[2001:db8::5]:5380" */
+    /* The token of the peer's process. Presenting it proves read access to etcd and so authenticates this node. The
+     * peer authenticates itself by replying with this node's token. */
     const char *token;
 };
 
 struct peer_question {
     const char *service, *id;
-    uint8_t status;   /* enum check_status of a REPORT; CHECK_NONE: a RENEW */
-    const char *note; /* of the REPORT, or NULL */
+    uint8_t status;   /* enum check_status for a REPORT, or CHECK_NONE for a RENEW */
+    const char *note; /* the REPORT's note, or NULL */
 };
 
-/* `code`: 0; ERR_MOVED: that node is not the owner; ERR_UNAVAILABLE: it cannot be reached, or says so itself; else what
- * it replied, ERR_NOLEASE or ERR_BADARG, with its text. */
+/* Completion callback. `code` is 0, ERR_MOVED (the peer does not own the lease), ERR_UNAVAILABLE (the peer is
+ * unreachable or unavailable), or the peer's ERR_NOLEASE or ERR_BADARG with its message in `text`. */
 typedef void peer_done(void *arg, int code, uint32_t lease_ms, const char *text);
 
-struct peers; /* each kind begins with `const struct peers_vtable *vtable` */
+struct peers; /* every implementation's struct begins with the vtable pointer */
 
 struct peers_vtable {
-    /* Copies what it needs. `done` is called once, never from within; within timeout_ms. */
+    /* Sends a request, copying the arguments. Calls `done` exactly once, asynchronously, within timeout_ms. */
     void (*ask)(struct peers *p, const struct peer_address *to, const struct peer_question *q, uint32_t timeout_ms,
                 peer_done *done, void *arg);
 };

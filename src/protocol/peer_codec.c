@@ -1,5 +1,5 @@
-/* Bytes of the questions that nodes ask each other. The happy path is a RENEW and two numbers back. What can go wrong:
- * bytes that are no answer. Then nobody can say where the next one begins, and the connection has to go. */
+/* Wire format of the requests between cluster nodes. A malformed reply is fatal for the connection, because the start
+ * of the next reply is then unknown. */
 #include "protocol/peer_codec.h"
 
 #include <stdio.h>
@@ -8,7 +8,7 @@
 #include "protocol/resp_write.h"
 #include "registry/check.h"
 
-#define ANSWER_LINE_MAX 1024 /* bytes; an error has at most ERR_TEXT_MAX and its word */
+#define ANSWER_LINE_MAX 1024 /* bytes; enough for an error prefix and a message of ERR_TEXT_MAX */
 #define MS_PER_S        1000
 
 void passed_write_node(struct buf *out, const char *own_name, const char *token)
@@ -40,14 +40,14 @@ void passed_write(struct buf *out, uint32_t number, const struct peer_question *
         resp_text(&w, q->note);
 }
 
-/* ── answers ── */
+/* ── replies ── */
 
 struct reader {
     const char *at, *end;
-    int code; /* 0, ERR_MORE or ERR_FORMAT; sticky */
+    int code; /* 0, ERR_MORE or ERR_FORMAT; after an error, further reads do nothing */
 };
 
-/* A line without its end; NULL: there is none yet. */
+/* Returns the next line without its CRLF. Returns NULL and sets r->code if it is incomplete or malformed. */
 static const char *read_line(struct reader *r, size_t *len)
 {
     const char *begin = r->at, *lf;
@@ -69,7 +69,7 @@ static const char *read_line(struct reader *r, size_t *len)
     return begin;
 }
 
-/* The number behind the type byte of a line. */
+/* Parses the decimal number that follows the line's RESP type byte. */
 static uint32_t line_number(struct reader *r, const char *line, size_t len)
 {
     uint64_t n = 0;
@@ -94,7 +94,7 @@ static uint32_t read_number(struct reader *r, char type)
     return r->code == 0 ? line_number(r, line, len) : 0;
 }
 
-/* "-MOVED text" */
+/* Parses an error line such as "-MOVED message". An unknown prefix maps to ERR_UNAVAILABLE. */
 static void take_error(const char *line, size_t len, struct err *out)
 {
     static const int codes[] = {ERR_MOVED, ERR_NOLEASE, ERR_BADARG, ERR_NOAUTH};

@@ -1,11 +1,10 @@
-/* Replies in the order of requests.
+/* Keeps replies in request order.
  *
- * The happy path is a stream of renewals: each takes a slot and is answered in order, so a reply is written straight to
- * the output and its slot freed; nothing is copied or allocated. A reply that comes before its turn is kept as bytes in
- * its slot.
+ * In the common case, a stream of renewals, requests complete in order and each reply is written straight to the output
+ * without copying or allocating. A reply that completes early is buffered in its slot.
  *
- * What can go wrong is memory: for the ring, and then the request is refused; or for bytes that must be kept, and then
- * nobody can tell the client which reply is whose any more. */
+ * If the ring cannot grow, the request is not run. If a reply cannot be buffered, the client could no longer match
+ * replies to requests, so the connection must close. */
 #include "protocol/reply_fifo.h"
 
 #include <stdlib.h>
@@ -15,11 +14,11 @@
 #include "protocol/command.h"
 
 #define CAP_MIN   16
-#define REPLY_MAX 1024 /* bytes of one reply to a write */
+#define REPLY_MAX 1024 /* maximum size of the reply to a write command, in bytes */
 #define SEQ_MASK  ((1U << REPLY_SEQ_BITS) - 1)
 
 struct reply_slot {
-    char *text; /* owned; kept bytes of a reply that is ready, NULL while it is owed */
+    char *text; /* owned; the encoded reply, or NULL while the request is pending */
     uint32_t len;
     uint8_t type; /* enum event_type */
 };
@@ -42,7 +41,7 @@ void reply_fifo_fini(struct reply_fifo *f)
     reply_fifo_init(f);
 }
 
-/* Room for one more. Slots move to where their number puts them in the larger ring. */
+/* Doubles the ring if it is full, repositioning the slots by sequence number. */
 static int grow(struct reply_fifo *f)
 {
     struct reply_fifo larger = {
@@ -118,7 +117,7 @@ static int keep_reply(struct reply_fifo *f, struct reply_slot *s, const struct e
     return r;
 }
 
-/* How many slots are before that of `seq`. False: nothing is owed to it. */
+/* Sets *ahead to the distance of request `seq` from the head. Returns false if that request is not pending. */
 static bool find(const struct reply_fifo *f, uint32_t seq, uint32_t *ahead)
 {
     *ahead = (seq - f->head) & SEQ_MASK;

@@ -1,12 +1,11 @@
-/* The replies that a connection owes, in the order of its requests. Writes are answered when their turn has been
- * published, perhaps by a store on another thread and out of order; each has a slot, and only what is ready at the head
- * goes out.
+/* Keeps a connection's replies in request order. A write is answered only once it is committed and published, so
+ * requests can complete out of order. Each request has a slot, and replies are sent only from the head.
  *
  *     head                      tail
  *      ▼                         ▼
- *     [REGISTER …][RENEW ok][PING ok]      the two behind wait for the store to take the REGISTER
+ *     [REGISTER …][RENEW ok][PING ok]      RENEW and PING wait until the store commits the REGISTER
  *
- * Pure; control thread only. */
+ * Performs no I/O; control thread only. */
 #ifndef PROTOCOL_REPLY_FIFO_H
 #define PROTOCOL_REPLY_FIFO_H
 
@@ -16,16 +15,16 @@
 #include "protocol/resp_write.h"
 #include "registry/registry.h"
 
-#define REPLY_FIFO_MAX 1024 /* requests of a connection on their way at most */
-#define REPLY_SEQ_BITS 24   /* of a sequence number that come back with a reply */
+#define REPLY_FIFO_MAX 1024 /* maximum outstanding requests per connection */
+#define REPLY_SEQ_BITS 24   /* width of the sequence number within a request ID */
 
 struct reply_slot;
 
 struct reply_fifo {
-    struct reply_slot *slots; /* owned ring of `cap`, a power of two; NULL until first used */
+    struct reply_slot *slots; /* owned ring of `cap` slots (a power of two); NULL until first used */
     uint32_t cap;
-    uint32_t head, tail; /* sequence numbers; equal: nothing is owed */
-    size_t kept;         /* bytes of replies that are ready before their turn */
+    uint32_t head, tail; /* sequence numbers; equal if the queue is empty */
+    size_t kept;         /* total bytes of completed replies waiting behind earlier requests */
 };
 
 void reply_fifo_init(struct reply_fifo *f);
@@ -41,15 +40,15 @@ static inline uint32_t reply_fifo_len(const struct reply_fifo *f)
     return f->tail - f->head;
 }
 
-/* A slot for the reply to a write of that type; *seq has REPLY_SEQ_BITS. At most REPLY_FIFO_MAX are owed. ERR_NOMEM. */
+/* Reserves a slot for the reply to an event and sets *seq. The queue must not be full. Returns 0 or ERR_NOMEM. */
 int reply_fifo_push(struct reply_fifo *f, enum event_type type, uint32_t *seq) MUST_CHECK;
-/* A reply that is known already, behind others that are not. At most REPLY_FIFO_MAX are owed. ERR_NOMEM. */
+/* Queues a copy of an encoded reply behind the pending ones. The queue must not be full. Returns 0 or ERR_NOMEM. */
 int reply_fifo_push_ready(struct reply_fifo *f, const void *data, size_t len) MUST_CHECK;
-/* The reply to `seq` is here: writes it to `out`, and those behind it that were ready, or keeps it. A seq that is not
- * owed is ignored. ERR_NOMEM: it could not be kept, the order is lost, the connection must end. */
+/* Completes request `seq`; an unknown `seq` is ignored. At the head of the queue, the reply and any completed replies
+ * after it are written to `out`. Otherwise it is buffered. On ERR_NOMEM, the caller must close the connection. */
 int reply_fifo_fill(struct reply_fifo *f, uint32_t seq, const struct effect *reply, struct resp_writer *out) MUST_CHECK;
 
-/* The same with a reply that is written already. */
+/* Like reply_fifo_fill, but takes a reply that is already encoded. */
 int reply_fifo_fill_ready(struct reply_fifo *f, uint32_t seq, const void *data, size_t len,
                           struct resp_writer *out) MUST_CHECK;
 

@@ -1,14 +1,11 @@
-/* The request reader. Both framings end in the same thing, a list of words, so that nothing behind it knows which one a
- * client spoke.
+/* The request parser. RESP and inline requests both yield an argument list, so commands do not depend on the format.
  *
- * The happy path is a client library: "*N", then N times "$L" and L bytes, all in one read; the words are slices of the
- * buffer and nothing is copied. Lines typed by people and scripts are split into a copy, because quotes and escapes
- * shrink.
+ * RESP arguments are slices of the input buffer and are not copied. Inline requests are split into a copy, because
+ * quotes and escapes must be removed.
  *
- * What can go wrong: a request that comes in pieces (ERR_MORE with the least length that is worth another look, so that
- * a long argument dripping in costs two looks and not one per byte); one that is too long, or framing that makes no
- * sense: then nobody knows where the next request begins, and the connection must end. A line that is wrong in itself,
- * such as an open quote, is skipped. */
+ * For an incomplete request, the parser records the minimum length needed, so a long argument that trickles in is
+ * parsed twice instead of once per byte. An oversized request or invalid framing closes the connection, because the
+ * start of the next request is unknown. An invalid inline request, such as one with an unclosed quote, is skipped. */
 #include "protocol/resp.h"
 
 #include <stdbool.h>
@@ -16,7 +13,7 @@
 
 #include "base/ascii.h"
 
-#define HEADER_MAX 24 /* bytes of "*N\r\n" or "$L\r\n" at most */
+#define HEADER_MAX 24 /* maximum length of a "*N\r\n" or "$L\r\n" header */
 
 void resp_request_init(struct resp_request *rq)
 {
@@ -30,8 +27,8 @@ void resp_request_fini(struct resp_request *rq)
     buf_fini(&rq->unquoted);
 }
 
-/* "*N\r\n" and "$L\r\n": the number at data[*at], whose type byte was checked. Moves *at behind the line. ERR_MORE,
- * ERR_FORMAT. */
+/* Parses the number in the "*N\r\n" or "$L\r\n" header at data[*at], and advances *at past it. The caller has checked
+ * the type byte. Returns 0, ERR_MORE or ERR_FORMAT. */
 static int read_header(const char *data, size_t len, size_t *at, long *out)
 {
     size_t i = *at + 1;
@@ -60,7 +57,7 @@ static int too_long(size_t max, struct err *e)
     return err_set(e, ERR_LIMIT, "the request is longer than %zu bytes (line_max)", max);
 }
 
-/* One "$L\r\n...\r\n" at *at. */
+/* Parses the bulk string ("$L\r\n...\r\n") at data[*at], and advances *at past it. */
 static int read_word(struct resp_progress *p, char *data, size_t len, size_t max, size_t *at, struct resp_arg *out,
                      struct err *e)
 {
@@ -126,7 +123,7 @@ static bool is_blank(char c)
     return c == ' ' || c == '\t';
 }
 
-/* A backslash inside double quotes; `s` is behind it and *s exists. Returns the bytes used. */
+/* Decodes an escape in double quotes. `s` points after the backslash and before `end`. Returns the bytes consumed. */
 static size_t unescape(const char *s, const char *end, char *out)
 {
     static const char from[] = "nrtba", to[] = "\n\r\t\b\a";
@@ -140,8 +137,8 @@ static size_t unescape(const char *s, const char *end, char *out)
     return 1;
 }
 
-/* Copies a quoted part whose opening quote is at s[-1] to *w; returns the byte behind the closing quote, NULL without
- * one. */
+/* Copies a quoted string to *w; `s` points after the opening quote. Returns the position after the closing quote, or
+ * NULL if there is none. */
 static const char *copy_quoted(const char *s, const char *end, char quote, char **w)
 {
     while (s < end) {
@@ -157,7 +154,7 @@ static const char *copy_quoted(const char *s, const char *end, char quote, char 
     return NULL;
 }
 
-/* One word to *w, ended by a NUL. NULL: an open quote, or text glued to a closing one. */
+/* Copies one argument and a NUL to *w. Returns NULL if a quote is unclosed or text directly follows a closing quote. */
 static const char *copy_word(const char *s, const char *end, char **w)
 {
     while (s < end && !is_blank(*s)) {
@@ -179,7 +176,7 @@ static int split_line(const char *line, size_t len, struct resp_request *rq, str
     char *w;
 
     buf_reset(&rq->unquoted);
-    w = (char *)buf_reserve(&rq->unquoted, len + 1); /* each word and its NUL are at most the word and a blank */
+    w = (char *)buf_reserve(&rq->unquoted, len + 1); /* enough, as each NUL but the last replaces a separator */
     if (w == NULL)
         return err_set(e, ERR_NOMEM, "%s", err_meaning(ERR_NOMEM));
     for (;;) {

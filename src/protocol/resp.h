@@ -1,11 +1,11 @@
-/* Reading requests in RESP framing (the Redis protocol, RESP2 and RESP3 alike) and as inline lines. Pure and
- * incremental: the caller's buffer begins with a request, of which any number of bytes may be there.
+/* Incremental parser for requests in RESP (the Redis protocol, versions 2 and 3) or inline format. The caller's buffer
+ * must begin with a request, which may be incomplete. Performs no I/O.
  *
- *     *3\r\n$5\r\nRENEW\r\n$3\r\nweb\r\n$1\r\na\r\n        arguments by length, any bytes but NUL
- *     RENEW web "a"\n                                  one line, blanks between words, Redis' quoting
+ *     *3\r\n$5\r\nRENEW\r\n$3\r\nweb\r\n$1\r\na\r\n    RESP: length-prefixed arguments, any bytes except NUL
+ *     RENEW web "a"\n                                  inline: one line, space-separated, with Redis quoting
  *
- * An incomplete request is read again from its beginning when more bytes are there, but not before there can be
- * progress (`need`, `scanned`), so a connection keeps two numbers between reads and no array of arguments. */
+ * An incomplete request is parsed again from its start, but only once enough bytes have arrived to make progress. A
+ * connection therefore stores just two numbers between reads, and no argument array. */
 #ifndef PROTOCOL_RESP_H
 #define PROTOCOL_RESP_H
 
@@ -15,43 +15,42 @@
 #include "base/buf.h"
 #include "base/err.h"
 
-#define RESP_ARGS_MAX 1024 /* words of one request */
+#define RESP_ARGS_MAX 1024 /* maximum arguments per request, including the command name */
 
-/* A word: NUL-terminated after resp_terminate, `len` without the NUL. */
+/* One argument. `text` is NUL-terminated only after resp_terminate; `len` excludes the NUL. */
 struct resp_arg {
     char *text;
     size_t len;
 };
 
-/* Scratch for one request, reused for all connections of a thread. */
+/* A parsed request. One of these is reused for all connections of a thread. */
 struct resp_request {
     struct resp_arg args[RESP_ARGS_MAX];
-    size_t n;            /* words found; 0: an empty request, without a reply */
-    size_t consumed;     /* bytes of the buffer that belong to the request */
-    bool is_inline;      /* the words are in `unquoted`, and not in the buffer: the next request may overwrite them */
-    struct buf unquoted; /* words of an inline line */
+    size_t n;            /* number of arguments; 0 for an empty request, which gets no reply */
+    size_t consumed;     /* length of the request in the input buffer */
+    bool is_inline;      /* the arguments point into `unquoted`, which the next request may overwrite */
+    struct buf unquoted; /* storage for the arguments of an inline request */
 };
 
-/* What a connection remembers of an incomplete request; all zero at the beginning of each. */
+/* Per-connection parser state for an incomplete request. It is all zero at the start of each request. */
 struct resp_progress {
-    size_t need;    /* fewer bytes than this cannot complete it */
-    size_t scanned; /* inline: bytes known to hold no end of line */
+    size_t need;    /* minimum input length before parsing is worth retrying */
+    size_t scanned; /* bytes of an inline request already searched for a newline */
 };
 
 void resp_request_init(struct resp_request *rq);
 void resp_request_fini(struct resp_request *rq);
 
-/* Reads the request at data[0..len). `max` bounds its bytes. The buffer is not changed, so a complete request may be
- * read again later. Returns
- *   0           complete; words point into `data` or into rq->unquoted, until either changes
- *   ERR_MORE    incomplete, `p` remembers how far
- *   ERR_BADARG, ERR_LIMIT, ERR_NOMEM with rq->consumed > 0: this request is wrong, the next one begins after `consumed`
- *   ERR_FORMAT, ERR_LIMIT with rq->consumed == 0: framing is lost, answer and close */
+/* Parses one request of at most `max` bytes. Does not modify `data`, so the request can be parsed again. Returns:
+ * - 0 if it is complete. The arguments point into `data` or rq->unquoted.
+ * - ERR_MORE if it is incomplete. `p` records the progress.
+ * - ERR_BADARG, ERR_LIMIT or ERR_NOMEM with rq->consumed > 0 if it failed but can be skipped.
+ * - ERR_FORMAT or ERR_LIMIT with rq->consumed == 0 for a framing error. The caller must reply and disconnect. */
 int resp_parse(struct resp_progress *p, char *data, size_t len, size_t max, struct resp_request *rq,
                struct err *e) MUST_CHECK;
 
-/* Ends each word by a NUL, over the CR that followed it. ERR_BADARG if `is_text` and a word holds a NUL itself. The
- * request cannot be read a second time after it. */
+/* NUL-terminates each argument by overwriting the CR after it, so the request cannot be parsed again. Returns 0, or
+ * ERR_BADARG if `is_text` is set and an argument contains a NUL. */
 int resp_terminate(struct resp_request *rq, bool is_text, struct err *e) MUST_CHECK;
 
 #endif

@@ -1,12 +1,12 @@
-/* The reply writer: one small function per type, numbers without printf because replies to renewals are made by the
- * million. Nothing can fail here but the buffer, and that remembers it. */
+/* The reply encoder. Numbers are formatted without printf, because replies to renewals are on the hot path. The only
+ * possible failure is recorded in the buffer's `failed` flag. */
 #include "protocol/resp_write.h"
 
 #include <string.h>
 
 #include "base/utf8.h"
 
-#define LINE_MAX_BYTES 24 /* type, 20 digits, CR LF */
+#define LINE_MAX_BYTES 24 /* holds a type byte, 20 digits and CRLF */
 
 static void write_number(struct resp_writer *w, char type, uint64_t n)
 {

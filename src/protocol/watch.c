@@ -1,10 +1,8 @@
-/* Turns the history of changes into frames for one reader, as many as fit.
+/* Turns the change log into frames for one client.
  *
- * The happy path: the reader is current; a change comes, one frame is written, the revision moves. A new reader without
- * a revision first gets every instance in "snapshot" frames. A registry may be larger than what a connection may have
- * in its output, so the snapshot stops when the budget is used up and goes on from there.
- *
- * What can go wrong: the history has lost what comes next, WATCH_LOST. */
+ * Each change yields one frame and advances the watch's revision. A client without a starting revision first receives
+ * every instance in "snapshot" frames. The snapshot may exceed the connection's output limit, so it pauses when the
+ * budget is used up and resumes on the next call. */
 #include "protocol/watch.h"
 
 #include <fnmatch.h>
@@ -15,21 +13,21 @@
 #include "base/json.h"
 #include "notify/alert_event.h"
 
-#define SCAN_MAX     4096 /* changes looked at per call: most may be of other services */
+#define SCAN_MAX     4096 /* maximum changes examined per call, since most may concern other services */
 #define FRAME_FIELDS 10
 
 struct subscription {
-    char *name; /* as subscribed; owned, `folded` is in the same block */
+    char *name; /* as the client spelled it; owns the allocation, which also holds `folded` */
     char *folded;
     bool is_pattern;
 };
 
 struct watch {
     bool is_subscription, is_of_events, in_snapshot, owes_live;
-    uint64_t revision;                  /* what happened up to it is written; of events: the number of a notice */
-    char service[SERVICE_NAME_MAX + 1]; /* WATCH: the only one, folded; "": all */
-    struct registry_cursor walk;        /* in_snapshot */
-    struct subscription *channels;      /* owned */
+    uint64_t revision;                  /* last revision processed, or the last event number for WATCH ... EVENTS */
+    char service[SERVICE_NAME_MAX + 1]; /* normalised name of the watched service, or "" for all services */
+    struct registry_cursor walk;        /* snapshot position, valid while in_snapshot is set */
+    struct subscription *channels;      /* owned array of n_channels entries */
     size_t n_channels, cap;
 };
 
@@ -198,7 +196,7 @@ static void write_json(struct buf *out, const struct change *c)
     json_close(&j, '}');
 }
 
-#define JSON_MAX 1024 /* bytes; names and an address, all bounded */
+#define JSON_MAX 1024 /* bytes; enough for one change, whose names and address have bounded lengths */
 
 static bool channel_matches(const struct subscription *c, const char *folded)
 {
@@ -245,9 +243,9 @@ static void write_change(struct watch *w, struct resp_writer *out, const struct 
     write_frame(out, "change", change_kind_name(c->kind), c);
 }
 
-/* ── the snapshot ── */
+/* ── snapshot ── */
 
-/* NULL: that was all. */
+/* Returns the next instance of the snapshot, or NULL at the end. */
 static const struct instance *next_present(struct watch *w)
 {
     const struct instance *i;
@@ -258,7 +256,7 @@ static const struct instance *next_present(struct watch *w)
     return i;
 }
 
-/* False: the budget is used up. */
+/* Continues the snapshot. Returns false if the output reached length `end` before the snapshot was complete. */
 static bool write_snapshot(struct watch *w, const struct command_server *s, struct resp_writer *out, size_t end)
 {
     const struct instance *i;
@@ -322,7 +320,7 @@ enum watch_result watch_pump(struct watch *w, const struct command_server *s, st
         w->revision = c->revision;
     }
     if (registry_revision(s->registry) > w->revision)
-        w->revision = registry_revision(s->registry); /* changes that are not of an instance */
+        w->revision = registry_revision(s->registry); /* skip revisions that did not change an instance */
     if (w->owes_live) {
         w->owes_live = false;
         write_live(out, w->revision);

@@ -1,30 +1,30 @@
-/* Hot and cold. A name becomes hot when a worker wants its answer, and is built by the flush of that turn; it becomes
- * cold again when it was not asked for during COOL_MS.
+/* Lazy building and eviction of response templates. A name becomes cached when a worker requests it, and is built by
+ * the flush of the same event loop iteration. It is evicted when it has not been queried for EVICT_MS.
  *
- * Taking wants is bounded by what they cost to build, so that a flood of first questions does not keep the registry
- * from its work: the others wait in their rings, and when these are full the workers leave questions unanswered. So is
- * cooling, by count.
+ * Each iteration handles build requests up to a cost budget, so that a flood of cache misses cannot starve the
+ * registry. The other requests stay queued, and workers drop queries when the queues are full. Eviction is limited by
+ * count.
  *
- * What can go wrong is memory: the want stays, or the name stays marked, and the flush is tried again. A name that is
- * not there any more needs nothing: the worker asks the table again and finds that out. */
+ * If memory runs out, the request stays queued or the name stays dirty, and the flush is retried. A request for a
+ * nonexistent name needs no action: the worker finds that out when it repeats the lookup. */
 #include "publish/private.h"
 
 #include <stdlib.h>
 #include <string.h>
 
-#define COOL_MS    60000 /* lease clock */
-#define COOL_TURN  512   /* names looked at in a turn at most */
-#define WANTS_COST 16384 /* names and instances of a turn's wants; the last may exceed it */
-#define DEPTH_MAX  3     /* labels of a name of ours below its domain */
+#define COOL_MS    60000 /* Idle time, on the lease clock, after which a cached name is evicted. */
+#define COOL_TURN  512   /* Maximum number of names checked for eviction per event loop iteration. */
+#define WANTS_COST 16384 /* Names plus instances to build per iteration; the last request may exceed it. */
+#define DEPTH_MAX  3     /* Maximum number of labels that a service's names have below the domain. */
 
-/* ── what is wanted ── */
+/* ── build requests ── */
 
 struct labels {
-    char text[DEPTH_MAX][DNS_LABEL_MAX + 1]; /* folded; '_' kept where a label begins with it */
+    char text[DEPTH_MAX][DNS_LABEL_MAX + 1]; /* Lower case, with '-' for any '_' but a leading one. */
     size_t n;
 };
 
-/* The labels of a name below its domain; false: it is none of ours. */
+/* Splits the part of a name below its domain into labels. Returns false if it cannot belong to a service. */
 static bool split(struct labels *l, const struct dns_name *name, size_t apex_len)
 {
     l->n = 0;
@@ -45,7 +45,7 @@ static struct pub_service *service_of(const struct publisher *p, const char *fol
     return s != NULL ? s->publish : NULL;
 }
 
-/* An id's name is made when it is wanted. */
+/* Finds a service's tag or instance name. Instance names are created here, on demand. */
 static int label_wanted(struct publisher *p, const char *service, const char *label, struct pub_name **out)
 {
     struct pub_service *s = service_of(p, service);
@@ -56,7 +56,7 @@ static int label_wanted(struct publisher *p, const char *service, const char *la
     return *out != NULL ? 0 : ERR_NOMEM;
 }
 
-/* `*out` is NULL if there is no such name of ours. The forms are those of want_names. */
+/* Maps labels in one of the forms of plan_nodes (service.c) to their name. `*out` is NULL if there is none. */
 static int name_wanted(struct publisher *p, const struct labels *l, struct pub_name **out)
 {
     const char *first = l->text[0], *second = l->n > 1 ? l->text[1] : "", *service = first;
@@ -84,7 +84,7 @@ static uint64_t cost_of(const struct pub_name *n)
     return n->owner != NULL || s == NULL ? 1 : 1 + (uint64_t)s->n_registered;
 }
 
-/* `*out` is NULL if the name is none of a service of ours. */
+/* Finds the pub_name of a DNS name. `*out` is NULL if the name does not belong to a local service. */
 static int find_wanted(struct publisher *p, const struct world *w, const struct dns_name *name, struct pub_name **out)
 {
     const struct world_domain *d = world_domain_of(w, name->wire, name->len);
@@ -100,7 +100,7 @@ static void hot_again(struct publisher *p, struct pub_hot *hot)
     list_push(&p->hot, &hot->link);
 }
 
-/* ERR_NOMEM: it is still wanted. */
+/* Schedules the requested name for building and adds to `*cost`. On ERR_NOMEM the request must stay queued. */
 static int want_one(struct publisher *p, const struct world *w, const struct want *want, uint64_t *cost)
 {
     const struct dns_name *name = &want->name;
@@ -119,7 +119,7 @@ static int want_one(struct publisher *p, const struct world *w, const struct wan
     if (n->hot == NULL) {
         rc = pub_name_warm(p, n);
     } else {
-        hot_again(p, n->hot); /* else it could cool in this very flush, and who asks would not find it */
+        hot_again(p, n->hot); /* Otherwise this flush could evict the name before the query is retried. */
         pub_name_mark(p, n);
     }
     if (rc == 0)
@@ -156,11 +156,11 @@ int pub_wants_take(struct publisher *p, const struct world *w)
     return rc;
 }
 
-/* ── from cold to hot and back ── */
+/* ── caching and eviction ── */
 
 int pub_name_warm(struct publisher *p, struct pub_name *n)
 {
-    pub_name_mark(p, n); /* also if there is no memory: an id's name that was made for this goes again */
+    pub_name_mark(p, n); /* Mark first, so that the flush frees an unused instance name if calloc fails. */
     n->hot = calloc(1, sizeof(*n->hot));
     if (n->hot == NULL)
         return ERR_NOMEM;
@@ -186,7 +186,7 @@ void pub_name_cool(struct publisher *p, struct pub_name *n)
     p->counts.hot--;
 }
 
-/* Was it asked for since the last time, and by clients of which regions? */
+/* Returns whether the name was queried since the last call, and adds the querying regions to the mask `*regions`. */
 static bool take_use(const struct publisher *p, const struct pub_name *n, uint64_t *regions)
 {
     const struct world *w = publisher_world(p);
@@ -214,9 +214,10 @@ void pub_cool_run(struct publisher *p)
         struct pub_hot *hot = CONTAINER_OF(p->hot.next, struct pub_hot, link);
         struct pub_name *name = hot->name;
         uint64_t regions = 0;
-        if (take_use(p, name, &regions) || hot->spilling != 0) { /* so that its end is told, asked for or not */
+        /* A name stays cached during spillover even without queries, so that the end of the spillover is reported. */
+        if (take_use(p, name, &regions) || hot->spilling != 0) {
             hot_again(p, hot);
-            /* what is missed is forgotten in time */
+            /* Rebuild periodically while a region is below its baseline weight, so that the baseline can decay. */
             if (regions != hot->regions || pub_regions_miss(p, name) || hot->spilling != 0)
                 pub_name_mark(p, name);
             hot->regions = regions;
@@ -227,7 +228,7 @@ void pub_cool_run(struct publisher *p)
     }
 }
 
-/* ── what a name stands for ── */
+/* ── name lookup for diagnostics ── */
 
 int publish_whose(struct publisher *p, const struct dns_name *name, struct publish_whose *out)
 {
@@ -238,7 +239,7 @@ int publish_whose(struct publisher *p, const struct dns_name *name, struct publi
     if (out->n_at_address > 0)
         return 0;
     int rc = w != NULL ? find_wanted(p, w, name, &n) : 0;
-    if (rc == 0 && n != NULL && n->hot == NULL) /* as if it was asked for: an id's name exists for that alone */
+    if (rc == 0 && n != NULL && n->hot == NULL) /* Instance names exist only while cached. */
         rc = pub_name_warm(p, n);
     if (rc != 0 || n == NULL || !pub_name_exists(n))
         return rc;

@@ -1,13 +1,12 @@
-/* Who is in the answer of a name: the served instances that carry it, or everybody where `on_empty` says so; an id's
- * answer is that one instance, whatever its state. Gathered once for all domains. Linear in the instances of the name:
- * a change of one instance costs nothing for the names of the others. A service's own name has the registry's list of
- * its instances, other names have lists of their own. */
+/* Collects the instances in a name's answer, once for all domains: the served instances, or all of them if none is
+ * served and on_empty says so. An instance name always yields its instance, whatever its state. The cost is linear in
+ * the name's instances, because each tag and port name has its own list. The service name uses the registry's list. */
 #include "publish/private.h"
 
 #include <stdlib.h>
 #include <string.h>
 
-/* ── carriers ── */
+/* ── instance lists in registration order ── */
 
 static uint64_t order_of(struct list *link)
 {
@@ -21,7 +20,7 @@ static void move_first(struct list *to, struct list *from)
     list_push(to, first);
 }
 
-/* Cuts off the ascending run that `from` begins with. */
+/* Moves the leading ascending run of `from` to `run`. */
 static void take_run(struct list *run, struct list *from)
 {
     list_init(run);
@@ -29,7 +28,7 @@ static void take_run(struct list *run, struct list *from)
         move_first(run, from);
 }
 
-/* Merges the ascending runs two by two; returns whether there were more than two. */
+/* One merge sort pass: merges ascending runs in pairs. Returns true if another pass is needed. */
 static bool merge_runs(struct list *carriers)
 {
     struct list a, b, merged;
@@ -62,7 +61,7 @@ struct instance *pub_next(struct pub_name *n, struct list **at)
                       : CONTAINER_OF(next, struct pub_carrier, link)->instance;
 }
 
-/* ── members ── */
+/* ── collecting the instances of an answer ── */
 
 static int members_grow(struct pub_members *m)
 {

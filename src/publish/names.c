@@ -1,10 +1,9 @@
-/* Which names there are: for each service its own, for each instance its tags and its named ports, and its id, which is
- * in the service's roster and is a name only if it is asked for or is a tag, too. Kept up to date with each change in
- * O(names of the instance), so that a flush knows exactly which names to build again, and for each of them exactly
- * which instances to look at.
+/* Tracks which names exist: one per service, tag and named port. An instance id is only an entry in its service's id
+ * filter, unless it is queried or is also a tag. Each change costs O(names of the instance) and tells the next flush
+ * exactly which names to rebuild and which instances belong to them.
  *
- * What can go wrong is memory, while a service, a name or an instance's list is made: then the service (or, if even
- * that could not be made, the publisher) is marked, and the next flush takes the instances from the registry again. */
+ * If an allocation fails, the service is flagged (or the publisher, if the service could not be allocated), and the
+ * next flush reloads the instances from the registry. */
 #include "publish/private.h"
 
 #include <stdlib.h>
@@ -13,7 +12,7 @@
 #include "base/hash.h"
 #include "base/must.h"
 
-/* ── marks ── */
+/* ── marking names for rebuilding ── */
 
 void pub_service_mark(struct publisher *p, struct pub_service *s)
 {
@@ -33,7 +32,7 @@ void pub_name_changed(struct publisher *p, struct pub_name *n)
 {
     const struct service *service = n->service->service;
     bool is_settled = n->hot == NULL && n->is_placed && pub_name_exists(n);
-    /* where nobody may mean NXDOMAIN, who is served decides whether there are aliases */
+    /* With on_empty = nxdomain, instance health decides whether the SRV aliases exist, even for an uncached name. */
     if (!is_settled || service->policy.on_empty == ON_EMPTY_NXDOMAIN)
         pub_name_mark(p, n);
 }
@@ -138,8 +137,8 @@ static void name_free(struct publisher *p, struct pub_name *n)
 
 /* ── instances ── */
 
-/* What i->publish is while the instance has no names but its id and its service's; and while it should have others for
- * which there was no memory. */
+/* Shared sentinels for instance->publish: `no_links` for an instance without tags or named ports, and `unlinked` for
+ * one whose links could not be allocated yet. */
 static struct pub_instance plain, unnamed;
 
 bool pub_instance_is_attached(const struct instance *i)
@@ -166,8 +165,8 @@ static bool carries(const struct pub_instance *pi, const struct pub_name *n)
     return false;
 }
 
-/* Who is new comes last in the registry too. One that changes comes back out of its order, to be sorted once, by the
- * build that it is marked for. */
+/* Appends the instance to the name's list. A new instance belongs at the end, but an updated one may be out of
+ * registration order; the next build then sorts the list once. */
 static void carry(struct pub_instance *pi, struct pub_name *n, struct instance *i)
 {
     struct pub_carrier *c = &pi->carried[pi->n++];
@@ -178,7 +177,7 @@ static void carry(struct pub_instance *pi, struct pub_name *n, struct instance *
     list_push(&n->carriers, &c->link);
 }
 
-/* NULL: no memory. */
+/* Links the instance to `n` unless it is already linked. Returns false if `n` is NULL (out of memory). */
 static bool list_name(struct pub_instance *pi, struct pub_name *n, struct instance *i)
 {
     if (n != NULL && !carries(pi, n))
@@ -210,7 +209,7 @@ void pub_instance_changed(struct publisher *p, struct pub_service *s, struct ins
         pub_name_changed(p, pi->carried[k].name);
 }
 
-/* Carries none of its names any more. */
+/* Unlinks the instance from all of its tag and port names. */
 static void drop_names(struct publisher *p, struct instance *i)
 {
     struct pub_instance *pi = i->publish;
@@ -242,8 +241,8 @@ static int take_names(struct publisher *p, struct pub_service *s, struct instanc
     return ERR_NOMEM;
 }
 
-/* The roster has changed. Its readers find it by the nodes of the service's name, of which there may be one more or
- * less where a static name hides it. */
+/* Stores a reallocated id filter in the nodes of the service name. If the filter was created or removed, the name is
+ * rebuilt, because a service that is shadowed by a static name has a node only while it has a filter. */
 static void show_roster(struct publisher *p, struct pub_service *s, const struct roster *before)
 {
     const struct world *w = publisher_world(p);

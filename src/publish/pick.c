@@ -1,10 +1,9 @@
-/* PICK: one instance, balanced as DNS would, without DNS. Among the served instances (with the tag and the port asked
- * for) of the lowest priority, the k-th pick takes the slot (k * step) mod W, where W is the sum of the weights over
- * their common divisor and `step` has no divisor with W: over W picks each instance comes exactly as often as its
- * weight says. With equal weights step is 1, which is plain rotation; otherwise it is near W's golden section, which
- * spreads the heavy ones.
+/* The PICK command selects one instance with the same load balancing as DNS. The candidates are the served instances
+ * with the requested tag and port and the lowest priority value. The k-th pick takes slot (k * step) mod W, where W is
+ * the sum of the weights divided by their GCD and `step` is coprime with W, so W picks match the weights exactly. With
+ * equal weights, `step` is 1 (plain round-robin). Otherwise it is close to 0.618 W, which spreads out heavy instances.
  *
- * Nobody to give is not an error of the server; the text says whom there would be. */
+ * Having no candidate is not a server error; the message reports how many instances are registered. */
 #include "publish/private.h"
 
 #include <stdio.h>
@@ -12,15 +11,15 @@
 
 #include "answer/db/wrr.h"
 
-/* What the picks of one question share. */
+/* The filters of one PICK request, and totals over the matching instances. */
 struct candidates {
     const struct service *service;
-    struct pub_name *name;       /* the service's, or the tag's; an id that is no tag: the service's, and: */
-    const struct instance *only; /* the one with the id that was asked for; NULL: everybody */
-    const char *port;            /* folded; NULL: the instance's own */
-    bool is_all;                 /* on_empty: nobody is served, everybody is given */
+    struct pub_name *name;       /* The requested tag's name, or otherwise the service's name. */
+    const struct instance *only; /* The instance requested by id, or NULL to consider all instances. */
+    const char *port;            /* Normalised name of the requested port, or NULL for the main port. */
+    bool is_all;                 /* No instance is served and on_empty = all, so all instances are eligible. */
     const struct regions *regions;
-    uint8_t home; /* region of those that are given; 0: all */
+    uint8_t home; /* Region to pick from, or 0 for all regions. */
     uint16_t priority;
     uint32_t n, n_registered;
     uint64_t sum, divisor;
@@ -67,13 +66,13 @@ static void take(struct candidates *c, const struct description *d)
     c->are_weights_equal &= d->weight == c->weight;
 }
 
-/* As pub_next, of those who may be asked for. */
+/* Iterates like pub_next, but yields only c->only if that is set. */
 static const struct instance *next(const struct candidates *c, struct list **at)
 {
     if (c->only == NULL)
         return pub_next(c->name, at);
     const struct instance *i = *at == NULL ? c->only : NULL;
-    *at = &c->name->carriers; /* any but NULL */
+    *at = &c->name->carriers; /* Any non-NULL value ends the iteration. */
     return i;
 }
 
@@ -88,7 +87,7 @@ static void collect(struct candidates *c)
     }
 }
 
-/* Only those that answer the clients of that region, if there are any and that makes a difference. */
+/* Restricts the candidates to a region chosen for the client's region, unless that leaves none or changes nothing. */
 static void collect_home(struct publisher *p, struct candidates *c, uint8_t client)
 {
     const struct candidates all = *c;
@@ -109,13 +108,13 @@ static uint64_t coprime_step(uint64_t n)
     return step > 1 ? step : 1;
 }
 
-/* The slot, in units of the common divisor. */
+/* Chooses a slot by the service's order policy. Each candidate has weight / divisor slots. */
 static uint64_t pick_slot(struct publisher *p, const struct candidates *c)
 {
     uint64_t slots = c->sum / c->divisor;
     enum answer_order order = c->service->policy.order;
     if (order == ORDER_ROTATE && c->home != 0)
-        order = ORDER_RANDOM; /* clients of other regions take their turns in between */
+        order = ORDER_RANDOM; /* All regions share one counter, so rotation within a region would be skewed. */
     switch (order) {
     case ORDER_RANDOM:
         return rng_u64(&p->answers->rotation.rng) % slots;
@@ -175,7 +174,7 @@ int publish_pick(struct publisher *p, const struct publish_wanted *w, struct pub
         c.port = label_fold(w->port, port_label);
     else if (w->port != NULL)
         n = NULL;
-    c.only = w->tag != NULL ? registry_instance(s, w->tag) : NULL; /* an id wins over a tag */
+    c.only = w->tag != NULL ? registry_instance(s, w->tag) : NULL; /* An id takes precedence over a tag. */
     if (w->tag != NULL && c.only == NULL && n != NULL)
         n = strlen(w->tag) < sizeof(label) ? pub_name_find(p, ps, PUB_LABEL, label_fold(w->tag, label), false) : NULL;
     if (n == NULL)

@@ -1,17 +1,17 @@
-/* The publisher's own structures, shared by publish*.c.
+/* Structures and functions shared by the files of publish/. Control thread only.
  *
- *     publisher ──► pub_service ───────► pub_name (NAME, tags, named ports, cached ids) ──► a place in each domain
+ *     publisher ──► pub_service ───────► pub_name (NAME, tags, named ports, cached ids) ──► pub_nodes per domain
  *                   (service->publish)      │    ▲
  *                       │                   ▼    │
- *                       ▼                pub_carrier: links one instance to one of these names, except NAME.
- *                   roster of ids        An instance's links form one block, its pub_instance (instance->publish).
+ *                       ▼                pub_link: links one instance to one of these names, except NAME.
+ *                   id filter            An instance's links form one block, its pub_instance (instance->publish).
  *
- * A name is cold until it is asked for: it has its nodes, with &body_cold, and nothing is done for it but when it comes
- * and goes. A question makes it hot (lazy.c): it has an answer, which each change of it marks and a flush
- * builds again, until nobody has asked for a while. An id has no pub_name at all while it is cold: the roster knows it.
+ * A name is uncached until it is queried: its nodes point to template_uncached, and only its creation and removal cause
+ * work. A query makes it cached (lazy.c). Each change then marks it dirty and a flush rebuilds its templates, until it
+ * is evicted for lack of queries. An uncached instance id has no pub_name, only an id filter entry.
  *
- * A pub_service outlives its service until its names are unpublished, and is found again by its folded name if the
- * service comes back in the same turn. */
+ * A pub_service outlives its service until its names are unpublished. It is reused, by normalised name, if the service
+ * is recreated in the same event loop iteration. */
 #ifndef PUBLISH_PRIVATE_H
 #define PUBLISH_PRIVATE_H
 
@@ -23,71 +23,71 @@
 #include "base/wheel.h"
 #include "publish/publish.h"
 
-#define NODES_OF_NAME 3 /* the name and at most two aliases */
+#define NODES_OF_NAME 3 /* The name itself and at most two SRV aliases. */
 
-struct pub_place {            /* of one name in one domain */
-    struct answer_body *body; /* NULL: cold, or not published */
+struct pub_place {            /* The template and table nodes of one name in one domain. */
+    struct answer_body *body; /* NULL if the name is uncached or not published. */
     struct answer_node *nodes[NODES_OF_NAME];
 };
 
 enum pub_kind { PUB_SERVICE, PUB_LABEL, PUB_PORT };
 
-/* What a name has while its answers are built. */
+/* State that a name has only while its templates are cached. */
 struct pub_hot {
-    struct list link; /* in publisher->hot, in order of since_ms */
+    struct list link; /* In publisher->cached, ordered by since_ms. */
     struct pub_name *name;
-    uint64_t since_ms;        /* when it was looked at whether it is asked for */
-    uint64_t lapse_ms;        /* as published */
-    struct wheel_entry bound; /* when the lapse bound is to be looked at */
+    uint64_t since_ms;        /* Start of the current idle period for eviction. */
+    uint64_t lapse_ms;        /* Copy of the lease expiry bound in the published templates. */
+    struct wheel_entry bound; /* Fires when expiry_ms must be recomputed. */
     uint64_t looked_ms;
-    uint64_t rest_ms;        /* lease clock: until then it is not built again for changes that nobody waits for */
-    uint64_t regions;        /* whose clients ask for it: the bit of a region is its number less 1 */
-    uint64_t spilling, told; /* of a service: regions that spill over, and those that people know of; bits as above */
-    struct list untold;      /* in publisher->untold until that is told */
+    uint64_t rest_ms;        /* Non-urgent rebuilds are postponed until this time (lease clock). */
+    uint64_t regions;        /* Mask of the regions whose clients query the name; region r is bit r - 1. */
+    uint64_t spilling, told; /* Masks of the regions that spill over: currently, and as last reported. */
+    struct list untold;      /* In publisher->unreported while a spillover report is pending. */
     uint64_t tell_ms;
 };
 
 struct pub_name {
-    struct map_node node; /* in publisher->names, by service, kind and label; not PUB_SERVICE */
-    struct list link;     /* in pub_service->names; not PUB_SERVICE */
-    struct list dirty;    /* in pub_service->dirty while marked */
+    struct map_node node; /* In publisher->names, keyed by service, kind and label. Unused for PUB_SERVICE. */
+    struct list link;     /* In pub_service->names. Unused for PUB_SERVICE. */
+    struct list dirty;    /* In pub_service->dirty while the name needs rebuilding. */
     struct pub_service *service;
-    uint8_t kind;                /* enum pub_kind */
-    bool is_udp;                 /* PUB_PORT */
-    bool is_placed;              /* its nodes are there, or were found not to be wanted */
-    bool is_awaited;             /* marked by a change that somebody waits for */
-    bool is_unordered;           /* a carrier came out of order: pub_next puts it right */
-    uint32_t pick;               /* position of PICK, counts up */
-    struct list carriers;        /* pub_carriers; PUB_SERVICE: empty, it has service->ordered */
-    struct instance *owner;      /* PUB_LABEL: the instance with this id; NULL: only a tag */
-    struct pub_hot *hot;         /* owned; NULL: cold */
-    struct pub_place *places;    /* owned, one for each domain of the world */
-    struct spill_memory *normal; /* owned, one for each region; NULL: nothing is known */
-    struct pub_place *next;      /* owned, of the world that is being built by publish_configure */
-    char label[];                /* folded */
+    uint8_t kind;                /* An enum pub_kind. */
+    bool is_udp;                 /* For PUB_PORT: the named port is UDP rather than TCP. */
+    bool is_placed;              /* The name's table nodes, if it needs any, have been created. */
+    bool is_awaited;             /* A client is waiting for the rebuild, so it must not be postponed. */
+    bool is_unordered;           /* `links` is out of registration order; pub_next sorts it. */
+    uint32_t pick;               /* Round-robin counter of the PICK command. */
+    struct list carriers;        /* One pub_link per instance. PUB_SERVICE uses service->ordered instead. */
+    struct instance *owner;      /* For PUB_LABEL: the instance with this id, or NULL for a plain tag. */
+    struct pub_hot *hot;         /* Owned; NULL while the name is uncached. */
+    struct pub_place *places;    /* Owned array with one entry per domain of the snapshot. */
+    struct spill_memory *normal; /* Owned array of each region's normal weight, or NULL. */
+    struct pub_place *next;      /* Owned; replaces `domains` when publish_configure installs a new snapshot. */
+    char label[];                /* The normalised tag, instance id or port name. */
 };
 
 struct pub_carrier {
-    struct list link; /* in name->carriers */
+    struct list link; /* Entry in name->links. */
     struct pub_name *name;
     struct instance *instance;
 };
 
 struct pub_instance {
     size_t n;
-    struct pub_carrier carried[]; /* tags, ports */
+    struct pub_carrier carried[]; /* One link per tag or named port. */
 };
 
 struct pub_service {
-    struct map_node node;    /* in publisher->services, by folded name */
-    struct list dirty_link;  /* in publisher->dirty while there is work, or ->resting while that may wait */
-    struct list dirty;       /* marked names */
-    struct list names;       /* all but its own */
-    struct pub_name *self;   /* PUB_SERVICE */
-    struct service *service; /* NULL: gone */
-    struct roster *roster;   /* of the attached instances; nodes of `self` point to it */
-    bool needs_sync;         /* memory was short: take the instances from the registry */
-    uint8_t nodes_as;        /* pub_nodes_as of the service that the nodes are for; 0: not known */
+    struct map_node node;    /* In publisher->services, keyed by normalised name. */
+    struct list dirty_link;  /* In publisher->dirty, or in publisher->throttled if rebuilds are postponed. */
+    struct list dirty;       /* The service's names that need rebuilding. */
+    struct list names;       /* All of the service's names except `self`. */
+    struct pub_name *self;   /* The service name itself, of kind PUB_SERVICE. */
+    struct service *service; /* NULL once the service has left the registry. */
+    struct roster *roster;   /* Ids of the attached instances. The nodes of `self` point to it. */
+    bool needs_sync;         /* An allocation failed, so the instances must be reloaded from the registry. */
+    uint8_t nodes_as;        /* Last seen pub_layout_key of the service, or 0 if unknown. */
     char folded[];
 };
 
@@ -95,27 +95,27 @@ struct pub_member {
     struct instance *instance;
     uint32_t order;
     uint16_t port;
-    uint8_t region; /* where it is; 0: in none, or that does not matter */
+    uint8_t region; /* The instance's region number, or 0 if it is served in all regions. */
 };
 
-/* Who is in an answer; reused. */
+/* The instances in the answer that is being built. Reused from name to name. */
 struct pub_members {
-    struct pub_member *items, *by_priority; /* owned; the second is sorted for SRV */
+    struct pub_member *items, *by_priority; /* Owned arrays; by_priority is a sorted copy for SRV records. */
     size_t n, cap;
-    /* that carry the name; served ones may pass or be guarded */
+    /* Instance counts for the name. n_served includes failed instances that protection mode keeps in answers. */
     uint32_t n_registered, n_passing, n_served, n_starting;
-    uint32_t n_named; /* of `items`, by the name of a host, which may have several addresses */
+    uint32_t n_named; /* Number of items registered by host name, which may have several addresses. */
     uint64_t lapse_ms;
     bool is_one_priority;
-    bool is_regional; /* it matters who asks */
-    /* regions that have some, and those whose clients get other addresses of some; bits as in pub_hot */
+    bool is_regional; /* The answer depends on the client's region. */
+    /* Region masks (bit r - 1): regions with instances, and regions for which an instance has a special address. */
     uint64_t homes, reached;
 };
 
-/* For whom a body is built; all 0: for everybody. */
+/* Selects the regional variant of a template to build. All zero selects the main template. */
 struct pub_view {
-    uint8_t client; /* region of those who ask */
-    uint8_t home;   /* region whose instances they get; 0: all instances */
+    uint8_t client; /* Region of the clients, which selects region-specific addresses. */
+    uint8_t home;   /* Region whose instances are included, or 0 for all instances. */
 };
 
 struct publisher {
@@ -123,186 +123,207 @@ struct publisher {
     const struct registry *registry;
     uint64_t key;
     struct list dirty, resting;
-    uint64_t resting_ms; /* lease clock: when one of `resting` is due */
-    bool can_wait;       /* nobody waits for the effect at hand */
+    uint64_t resting_ms; /* Earliest time at which a postponed rebuild is due (lease clock). */
+    bool can_wait;       /* No client waits for the effect being processed, so rebuilds may be postponed. */
     struct map services, names;
     struct {
-        struct map names;         /* pub_reverses, by hash of their address */
-        struct list kept, marked; /* all of them, the one wanted longest ago first; those to be built */
+        struct map names;         /* The cached PTR names (struct pub_reverse), keyed by address hash. */
+        struct list kept, marked; /* All PTR names, least recently requested first; and those to rebuild. */
     } reverse;
-    struct wheel bounds; /* of hot names */
-    struct list hot;     /* pub_hots, the one that was looked at longest ago first */
+    struct wheel bounds; /* Timers that recompute the lease expiry bounds of cached names. */
+    struct list hot;     /* All pub_cache_entry items, in the order of their next eviction check. */
     struct publish_counts counts;
     uint64_t visits;
-    uint64_t work;  /* members of the bodies that were built for the name at hand */
-    bool has_wants; /* some were left for the next turn */
+    uint64_t work;  /* Estimated build cost of the current name, in instances. */
+    bool has_wants; /* Build requests were left queued for the next event loop iteration. */
     bool needs_sync;
-    uint64_t now_ms;          /* of the latest flush */
-    uint64_t retry_ms;        /* after a flush for which memory was short */
-    uint64_t behind_since_ms; /* clock_mono_ms; 0: not behind */
+    uint64_t now_ms;          /* Time of the latest flush (lease clock). */
+    uint64_t retry_ms;        /* When to retry a failed flush, or 0 if the latest one succeeded. */
+    uint64_t behind_since_ms; /* Monotonic time at which publishing stalled, or 0 if it is not stalled. */
     uint32_t ttl_floor_s;
-    struct buf recipe;                      /* of the world */
-    const struct regions *regions;          /* of the world that is there, or being built; NULL: there are none */
-    uint32_t n_spilling[SPILL_REGIONS_MAX]; /* services, by region */
-    struct list untold;                     /* pub_hots, the one that is to be told first at the front */
-    publish_spill_hook *spilled;            /* NULL: nobody is told */
+    struct buf recipe;                      /* The serialised options from which the current snapshot was built. */
+    const struct regions *regions;          /* Region map of the current or pending snapshot, or NULL. */
+    uint32_t n_spilling[SPILL_REGIONS_MAX]; /* Number of services that spill over, by client region. */
+    struct list untold;                     /* Cache entries with a pending spillover report, earliest first. */
+    publish_spill_hook *spilled;            /* Reports spillover changes; may be NULL. */
     void *spilled_arg;
-    struct pub_view view;                                  /* while a body is built */
-    uint8_t shares[SPILL_REGIONS_MAX * SPILL_REGIONS_MAX]; /* of the name at hand; see spill_plan */
+    struct pub_view view;                                  /* The regional variant that is being built. */
+    uint8_t shares[SPILL_REGIONS_MAX * SPILL_REGIONS_MAX]; /* The current name's spillover_plan. */
     struct body_source source;
     struct pub_members members;
-    uint32_t *dedupe;               /* owned: a hash table for addresses */
-    size_t dedupe_cap, dedupe_mask; /* allocated; in use for the set at hand, less one */
+    uint32_t *dedupe;               /* Owned hash table that finds duplicate addresses in an RRset. */
+    size_t dedupe_cap, dedupe_mask; /* Allocated slots, and the index mask for the current RRset. */
 };
 
-/* names.c: the names of services and instances, without building. */
-struct pub_service *pub_service_get(struct publisher *p, struct service *s); /* NULL: no memory */
+/* names.c: tracks the names of services and instances, without building templates. */
+/* Finds or creates the publisher's state for a service. Returns NULL if out of memory. */
+struct pub_service *pub_service_get(struct publisher *p, struct service *s);
+/* Queue a service, all names of a service, or one name for the next flush. */
 void pub_service_mark(struct publisher *p, struct pub_service *s);
 void pub_service_mark_all(struct publisher *p, struct pub_service *s);
 void pub_name_mark(struct publisher *p, struct pub_name *n);
-/* Marks it if the change can be seen: not if it is cold and stays where it is. */
+/* Marks the name dirty, unless it is uncached and the change cannot add or remove its nodes. */
 void pub_name_changed(struct publisher *p, struct pub_name *n);
+/* Look up a name by its normalised label. pub_name_get creates a missing name, or returns NULL if out of memory. */
 struct pub_name *pub_name_find(const struct publisher *p, const struct pub_service *s, enum pub_kind kind,
                                const char *label, bool is_udp);
 struct pub_name *pub_name_get(struct publisher *p, struct pub_service *s, enum pub_kind kind, const char *label,
-                              bool is_udp); /* NULL: no memory */
+                              bool is_udp);
+/* Returns true if the name should currently be published. */
 bool pub_name_exists(const struct pub_name *n);
-/* The name of the instance's id, NULL while it is cold and no tag either. */
+/* Returns the name of an instance id, or NULL if the id is neither cached nor also a tag. */
 struct pub_name *pub_id_find(const struct publisher *p, const struct pub_service *s, const char *id);
-/* Of the instance's names but its id's: all that its state matters to. */
+/* Calls pub_name_changed for the names that depend on the instance's state: its service, tags and ports. */
 void pub_instance_changed(struct publisher *p, struct pub_service *s, struct instance *i);
-/* Also for one that is attached and has another description; its id is known all the while. ERR_NOMEM: it is not wholly
- * attached. */
+/* Adds a new or updated instance to the id filter, the address index and its names. The id stays visible during an
+ * update. After ERR_NOMEM the instance is only partly attached, and pub_instance_is_attached returns false. */
 int pub_instance_attach(struct publisher *p, struct pub_service *s, struct instance *i) MUST_CHECK;
 bool pub_instance_is_attached(const struct instance *i);
-/* Takes back what attaching did, if it was attached, and marks its names. `id`: the instance may have no description
- * any more. */
+/* Removes an attached instance from the id filter and from its names, and marks them dirty. `id` is passed separately
+ * because the instance may no longer have a spec. */
 void pub_instance_detach(struct publisher *p, struct pub_service *s, struct instance *i, const char *id);
-/* After a build: frees the name if nobody carries it and it is not published, and the service when it is gone and
- * empty.
- */
+/* Called after a build to free a name that is unused and unpublished, or a removed service without names. */
 void pub_name_sweep(struct publisher *p, struct pub_name *n);
 void pub_service_sweep(struct publisher *p, struct pub_service *s);
-void pub_service_free(struct publisher *p, struct pub_service *s); /* retires bodies */
+/* Frees the service state and its names, and retires their templates. */
+void pub_service_free(struct publisher *p, struct pub_service *s);
 
-/* What of a service, beside its instances, decides which nodes its names have; not 0. */
+/* Encodes the service settings that determine which table nodes its names have. The result is never 0. */
 static inline uint8_t pub_nodes_as(const struct service *s)
 {
     return (uint8_t)(2 + 2 * s->policy.on_empty + s->is_hidden + 8 * (s->policy.failover[0] != 0));
 }
 
-/* members.c */
-/* The instances of a name in order of first registration: NULL in `*at` starts, NULL ends. */
+/* members.c: collects the instances of a name. */
+/* Iterates over a name's instances in registration order. Start with `*at` NULL. Returns NULL at the end. */
 struct instance *pub_next(struct pub_name *n, struct list **at);
-int pub_members_gather(struct publisher *p, struct pub_name *n) MUST_CHECK; /* ERR_NOMEM */
+/* Fills p->members, which pub_members_fini frees, with the instances in the name's answer. May return ERR_NOMEM. */
+int pub_members_gather(struct publisher *p, struct pub_name *n) MUST_CHECK;
 void pub_members_fini(struct pub_members *m);
+/* Returns the instance's named port with this normalised name and protocol, or NULL. */
 const struct named_port *pub_member_port(const struct instance *i, const char *name, bool is_udp);
 
-/* service.c: builds a name and swaps it into a world's places. */
+/* service.c: build a name and publish it in every domain of the snapshot (may return ERR_NOMEM), or remove it. */
 int pub_name_place(struct publisher *p, struct world *w, struct pub_name *n, struct pub_place *places) MUST_CHECK;
 void pub_name_unplace(struct publisher *p, struct world *w, struct pub_name *n, struct pub_place *places);
 
-/* Fills p->source for p->view. */
+/* Fills p->source with the records of p->members for the regional variant p->view. */
 void pub_source_fill(struct publisher *p, const struct pub_name *n, const struct dns_name *apex);
 
-/* regions.c: answers that depend on who asks. */
-void pub_regions_find(const struct publisher *p, const struct pub_name *n, struct pub_members *m); /* of the members */
-void pub_regions_plan(struct publisher *p, struct pub_name *n); /* where the clients of each region are answered */
-/* The region that answers a question of a client, by that plan; it may have nobody. */
+/* regions.c: answers that depend on the client's region. */
+/* Sets the region of each member, and the region masks in `m`. */
+void pub_regions_find(const struct publisher *p, const struct pub_name *n, struct pub_members *m);
+/* Computes the spillover plan of a cached name into p->shares. */
+void pub_regions_plan(struct publisher *p, struct pub_name *n);
+/* Picks a target region for a client region at random, by the spillover plan. It may have no instances. */
 uint8_t pub_regions_draw(struct publisher *p, struct pub_name *n, uint8_t client);
-uint8_t pub_region_of(const struct regions *r, const struct description *d); /* 0: it is in none */
-/* The addresses for the clients of a region, which may be 0; NULL: its own will do. */
+/* Returns the number of the instance's region, or 0 if it has none. */
+uint8_t pub_region_of(const struct regions *r, const struct description *d);
+/* Returns the instance's address for clients in region `client` (may be 0), or NULL to use its default address. */
 const struct region_address *pub_region_address(const struct publisher *p, const struct description *d, uint8_t client);
-/* The two halves of a plan. What is registered of a name in each region, in weight times the number of regions; false:
- * nobody is in one. Then that with what was lost, and the shares of it, as spill_plan has them. */
+/* The two steps of planning. pub_regions_weigh sums a name's weights per region, multiplied by the number of regions,
+ * and returns false if no instance has a region. pub_regions_share applies the baselines and runs spillover_plan. */
 bool pub_regions_weigh(const struct publisher *p, struct pub_name *n, struct spill_region *regions);
 void pub_regions_share(const struct publisher *p, const struct pub_name *n, struct spill_region *regions,
                        uint8_t *shares);
-/* Is the instance one of those that the clients of p->view get? Inlined, since each region's body is made of few of
- * many. */
+/* Returns true if the instance belongs in the regional variant p->view. Inline because most instances are skipped for
+ * each region. */
 static inline bool pub_is_at_home(const struct publisher *p, const struct pub_member *m)
 {
     return p->view.home == 0 || m->region == 0 || m->region == p->view.home;
 }
-/* The addresses of it that they get; NULL: its host is unknown. `own`: room for them. */
+/* Returns the instance's addresses for p->view, possibly stored in `scratch`, or NULL if its host is unresolved. */
 const struct host_addresses *pub_reach(const struct publisher *p, const struct pub_member *m,
                                        struct host_addresses *own);
-/* What is known by the numbers of regions, which will mean others. */
+/* Discards all state that is indexed by region number. Call before the regions are renumbered. */
 void pub_regions_forget(struct publisher *p);
-bool pub_regions_miss(const struct publisher *p, const struct pub_name *n); /* less is there than is normal */
-/* Who is deregistered is not missed. */
+/* Returns true if the name's registered weight in any region is below its baseline. */
+bool pub_regions_miss(const struct publisher *p, const struct pub_name *n);
+/* Lowers the baseline weights when an instance is deregistered, so that a deliberate removal causes no spillover. */
 void pub_regions_effect(struct publisher *p, struct pub_service *s, const struct effect *x);
-/* Fills in what a new body of the name leads to. `before`: the one in whose place it comes, or NULL. ERR_NOMEM: some of
- * it is there. */
+/* Builds the regional variants of a name's new main template. `before` is the template being replaced, or NULL. After
+ * ERR_NOMEM some variants may exist, so the caller must retire the new template. */
 int pub_regions_build(struct publisher *p, struct pub_name *n, const struct dns_name *apex,
                       const struct answer_body *before, struct answer_body *b) MUST_CHECK;
-/* These are for a body and all that it leads to. `kept`: what is served from now on, or NULL; rotation goes on
- * there. */
+/* Retire a template, set its expiry bound, and get or set its usage flags, each including its regional variants.
+ * Rotation ids that the template `live` (may be NULL) also uses are not released. `regions` is the mask of regions
+ * whose clients queried the name; the getter adds to it. */
 void pub_body_retire(struct publisher *p, struct answer_body *b, const struct answer_body *kept);
 void pub_body_set_lapse(struct answer_body *b, uint64_t lapse_ms);
-bool pub_body_is_used(const struct answer_body *b, uint64_t *regions); /* adds the regions whose clients asked */
+bool pub_body_is_used(const struct answer_body *b, uint64_t *regions);
 void pub_body_set_used(struct answer_body *b, bool is_used, uint64_t regions);
 
-/* spillover.c: tells who spills over. */
-/* After p->shares were planned for the name of a service. */
+/* spillover.c: reports the start and end of spillover. */
+/* Records which regions of a service spill over according to p->shares, and schedules a report of any change. */
 void pub_spilling_note(struct publisher *p, struct pub_name *n, const struct spill_region *regions);
-/* The name cools or goes, or its regions do. */
+/* Clears the spillover state when the name is evicted or removed, or the regions change. */
 void pub_spilling_forget(struct publisher *p, struct pub_hot *hot);
-void pub_spilling_tell(struct publisher *p);              /* what is due */
-uint64_t pub_spilling_next_ms(const struct publisher *p); /* UINT64_MAX: nothing */
+void pub_spilling_tell(struct publisher *p);              /* Delivers the reports that are due. */
+uint64_t pub_spilling_next_ms(const struct publisher *p); /* Time of the next report, or UINT64_MAX. */
 
-/* What the targets of a service end with: they are ID.NAME.D. False: too long. */
+/* Builds SERVICE.DOMAIN, the suffix of the service's SRV and PTR targets. Returns false if it is too long. */
 bool pub_target_suffix(struct dns_name *out, const struct service *s, const struct dns_name *apex);
 
-/* lazy.c: what is asked for becomes hot, what is not asked for any more cold. */
-int pub_name_warm(struct publisher *p, struct pub_name *n) MUST_CHECK;     /* ERR_NOMEM; marks it */
-void pub_name_cool(struct publisher *p, struct pub_name *n);               /* without marking it */
-int pub_wants_take(struct publisher *p, const struct world *w) MUST_CHECK; /* ERR_NOMEM: the others wait */
+/* lazy.c: caches queried names and evicts idle ones. */
+/* Creates the name's cache entry and marks the name dirty. Returns 0 or ERR_NOMEM. */
+int pub_name_warm(struct publisher *p, struct pub_name *n) MUST_CHECK;
+/* Frees the name's cache entry, if any, without marking the name dirty. */
+void pub_name_cool(struct publisher *p, struct pub_name *n);
+/* Processes a bounded number of the workers' build requests. On ERR_NOMEM the rest stay queued. */
+int pub_wants_take(struct publisher *p, const struct world *w) MUST_CHECK;
+/* Evicts a bounded number of idle names. pub_evict_next_ms returns when this is next due, or UINT64_MAX. */
 void pub_cool_run(struct publisher *p);
-bool pub_has_wants(const struct publisher *p); /* not taken */
+bool pub_has_wants(const struct publisher *p); /* True if any worker has queued build requests. */
 uint64_t pub_cool_next_ms(const struct publisher *p);
 
-/* reverse.c: the names of addresses. */
-/* Notes that the instance is where its description says. ERR_NOMEM: at some of its addresses only. */
+/* reverse.c: PTR names of instance addresses. */
+/* Adds the instance's addresses to the address index. After ERR_NOMEM only some may be indexed. */
 int pub_reverse_attach(struct publisher *p, const struct instance *i) MUST_CHECK;
-/* It is no longer where `old` says, unless `now` says so, too; `now` may be NULL. */
+/* Removes the instance's addresses that are in `old` but not in `current` (may be NULL) from the index. */
 void pub_reverse_detach(struct publisher *p, const struct instance *i, const struct description *old,
                         const struct description *now);
-/* What is told of the instance has changed. */
+/* Marks the cached PTR names of the instance's addresses for rebuilding. */
 void pub_reverse_changed(struct publisher *p, const struct instance *i);
-/* The address of a name that is wanted: it is built by the next flush. ERR_NOMEM. */
+/* Schedules a PTR name to be built by the next flush. Returns 0 or ERR_NOMEM. */
 int pub_reverse_want(struct publisher *p, const struct dns_name *name) MUST_CHECK;
-int pub_reverse_flush(struct publisher *p, struct world *w) MUST_CHECK; /* ERR_NOMEM: some stay marked */
-uint64_t pub_reverse_next_ms(const struct publisher *p);                /* UINT64_MAX: nothing to do */
-/* All that was asked for: the nodes and bodies are the world's, which goes. */
+/* Evicts expired PTR names and builds the dirty ones. On ERR_NOMEM some stay dirty. */
+int pub_reverse_flush(struct publisher *p, struct world *w) MUST_CHECK;
+uint64_t pub_reverse_next_ms(const struct publisher *p); /* Time of the next eviction, or UINT64_MAX. */
+/* Forgets all cached PTR names when the snapshot, which owns their nodes and templates, is retired. */
 void pub_reverse_forget(struct publisher *p);
-/* The instances that the name of an address stands for, those that were registered first, REVERSE_MAX at most; 0: it
- * is none, or a static name. */
+/* Stores up to REVERSE_MAX instances for a PTR name in `out`, earliest registered first, and returns their number.
+ * Returns 0 if `name` is not a PTR name or is shadowed by a static name. */
 size_t pub_reverse_members(struct publisher *p, const struct dns_name *name, const struct instance **out);
 
-/* static.c: zone files and apexes into a fresh world. */
+/* static.c: adds zone file and apex records to a new snapshot. Returns 0, ERR_NOMEM or ERR_SPACE. */
 int pub_static_build(struct publisher *p, struct world *w, const struct publish_options *o) MUST_CHECK;
 
-/* reload_key.c: all of a configuration that a world is made of, as bytes; `out` may have failed. Worlds of the same
- * recipe are the same but for what changes while they are there. */
+/* reload_key.c: serialises all options that a snapshot is built from. If the bytes are unchanged, a reload can keep the
+ * snapshot. The caller must check out->failed. */
 void pub_recipe_write(struct buf *out, const struct publish_options *o);
 
+/* Returns the configured minimum TTL, raised to at least one second. */
 static inline uint32_t publish_ttl_floor_s(const struct publish_options *o)
 {
     return o->ttl_min_s > 1 ? o->ttl_min_s : 1;
 }
 
-/* ttl.c: lower bounds of the ends of leases. */
-/* When what is said of the instance can end by itself. */
+/* ttl.c: lower bounds on lease expiry, which cap TTLs. */
+/* Returns the time (lease clock) at which the instance's records expire unless it is renewed. */
 static inline uint64_t pub_lapse_of(const struct instance *i)
 {
     return i->state == STATE_LOST ? instance_end_ms(i) : i->deadline_ms;
 }
-void pub_lapse_own(struct publisher *p, const struct instance *i); /* of the name of its id, after that has changed */
+/* Copies the instance's current expiry time to the templates of its instance name. */
+void pub_lapse_own(struct publisher *p, const struct instance *i);
+/* Updates the expiry bounds of the instance's names after its lease deadline has changed. */
 void pub_lapse_effect(struct publisher *p, const struct instance *i, uint64_t old_deadline_ms);
-void pub_lapse_arm(struct publisher *p, struct pub_name *n); /* after lapse_ms has changed; only for hot names */
+/* Schedules the recomputation of a cached name's expiry bound. Call after expiry_ms has changed. */
+void pub_lapse_arm(struct publisher *p, struct pub_name *n);
+/* Recomputes the expiry bounds whose timers are due. */
 void pub_lapse_run(struct publisher *p);
 
+/* Returns the current snapshot, or NULL before the first publish_configure. */
 static inline const struct world *publisher_world(const struct publisher *p)
 {
     return atomic_load_explicit(&p->answers->world, memory_order_relaxed);

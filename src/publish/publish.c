@@ -1,14 +1,11 @@
-/* Registry to answers. Happy path of a change: publish_effect marks the names that it touches, those that nobody asks
- * for only if they come or go; the turn's publish_flush takes what the workers want (lazy.c), builds each
- * marked name once (service.c), swaps them in and retires what they replaced, in one batch. A large name that
- * was built just now rests, if nobody waits for what has changed; its service is in `resting` meanwhile. A reload that
- * changes what names are made of (reload_key.c) builds a whole world beside the old one and swaps that; any other
- * keeps it.
+/* publish_effect marks the names that a change affects; uncached names only if they appear or disappear. Then
+ * publish_flush takes the workers' build requests (lazy.c), builds each dirty name once (service.c), swaps in the
+ * templates and retires the old ones in one batch. Rebuilds of a large name are throttled unless a client waits for the
+ * change. A reload builds and swaps in a new snapshot only if its inputs have changed (reload_key.c).
  *
- * What can go wrong is memory. In an effect: the service is marked to be taken from the registry again. In a flush: the
- * name stays marked, serves what it served, and is tried again after RETRY_MS. In a reload: the new world is dropped.
- * And a worker may stand still with an answer in its hands, so that nothing that is replaced can be freed: beyond
- * PUBLISH_RETIRED_MAX nothing is built, as if there were no memory. */
+ * If memory runs out in an effect, the service is later reloaded from the registry. In a flush, the name stays dirty,
+ * serves its old data and is retried after RETRY_MS. In a reload, the new snapshot is discarded. A worker that stalls
+ * in an RCU read section prevents freeing; above PUBLISH_RETIRED_MAX, builds stop as if memory had run out. */
 #include "publish/private.h"
 
 #include <stdlib.h>
@@ -77,10 +74,10 @@ void publisher_free(struct publisher *p)
     free(p);
 }
 
-/* ── effects ── */
+/* ── registry effects ── */
 
-/* Does the change matter to an answer? To its records if it is a change of who is served; to what is told where nobody
- * of a name is, if it is one of who is starting; while the guard is on, more states are served and counted. */
+/* Returns true if the change can alter a response. A state change does if it affects which instances are served, or
+ * which are starting (reported in the EDE text), or if the service is in protection mode. */
 static bool is_visible(const struct effect *x)
 {
     enum instance_state was = x->u.change.old_state, is = x->u.change.new_state;
@@ -114,7 +111,7 @@ static void effect_instance(struct publisher *p, struct pub_service *s, const st
     }
 }
 
-/* Its policy changed, or it came to be, or is hidden or shown by static names, or its guard began or ended. */
+/* Handles a service-level change: creation, a new policy, shadowing by a static name, or protection mode. */
 static void effect_service(struct publisher *p, struct pub_service *s)
 {
     uint8_t nodes_as = pub_nodes_as(s->service);
@@ -133,11 +130,11 @@ static void effect_change(struct publisher *p, const struct effect *x)
     struct service *service = x->u.change.service;
     struct instance *i = x->u.change.instance;
     struct pub_service *s = pub_service_get(p, service);
-    if (s == NULL) { /* so no instance of it is attached either */
+    if (s == NULL) { /* Out of memory. No instance of this service is attached, so nothing needs undoing. */
         p->needs_sync = true;
         return;
     }
-    p->can_wait &= i != NULL; /* a reload shows at once */
+    p->can_wait &= i != NULL; /* Service-level changes, as from a reload, are never postponed. */
     pub_regions_effect(p, s, x);
     if (i != NULL)
         effect_instance(p, s, x);
@@ -163,7 +160,7 @@ void publish_effect(struct publisher *p, const struct effect *x, bool can_wait)
 
 /* ── flush ── */
 
-/* After memory was short: the instances that could not be attached. */
+/* Attaches the instances that an earlier allocation failure left unattached. */
 static int service_sync(struct publisher *p, struct pub_service *s)
 {
     struct list *head = &s->service->ordered;
@@ -190,7 +187,7 @@ static int publisher_sync(struct publisher *p)
     return 0;
 }
 
-/* Instances first, then what refers to them, then what is gone: an SRV target does not dangle. */
+/* Build order: instance names, then names that refer to them, then removals, so that SRV targets never dangle. */
 static int name_rank(const struct pub_name *n)
 {
     if (!pub_name_exists(n))
@@ -198,13 +195,13 @@ static int name_rank(const struct pub_name *n)
     return n->owner != NULL ? 0 : 1;
 }
 
-/* Was it built just now, for so long that the next time can wait? */
+/* Returns true if the name's rebuild can be postponed: it is not urgent and the previous build was too recent. */
 static bool is_resting(const struct publisher *p, const struct pub_name *n)
 {
     return !n->is_awaited && n->is_placed && n->hot != NULL && n->hot->rest_ms > p->now_ms && pub_name_exists(n);
 }
 
-/* After a flush without failure: what is still marked rests. */
+/* After a successful flush, moves a service that still has dirty (postponed) names to the throttled list. */
 static void service_rest(struct publisher *p, struct pub_service *s)
 {
     if (list_is_empty(&s->dirty))
@@ -274,13 +271,13 @@ static bool has_marked(const struct publisher *p)
     return p->needs_sync || !list_is_empty(&p->dirty) || !list_is_empty(&p->reverse.marked);
 }
 
-/* When something that was asked for may be forgotten. */
+/* Returns the time of the next eviction check of a cached service name or PTR name. */
 static uint64_t next_end_ms(const struct publisher *p)
 {
     return clock_earlier(pub_cool_next_ms(p), pub_reverse_next_ms(p));
 }
 
-/* Is there something to build, and too much that could not be freed? */
+/* Returns true if work is pending but too much retired memory is waiting to be freed. Updates stalled_since_ms. */
 static bool is_behind(struct publisher *p, uint64_t mono_ms)
 {
     struct answers *a = p->answers;
@@ -374,8 +371,8 @@ static bool drop_next(struct publisher *p, struct world *w, struct pub_name *n)
     return true;
 }
 
-/* The old world's nodes go with it; its bodies are retired here. A name that is gone stays marked: the flush frees it.
- */
+/* Switches a name to the new snapshot and retires its old templates. The old nodes are retired with the old snapshot. A
+ * removed name stays dirty so that the next flush frees it. */
 static bool take_next(struct publisher *p, struct world *old, struct pub_name *n)
 {
     for (size_t d = 0; old != NULL && d < old->n_domains; d++)
@@ -397,7 +394,7 @@ static void set_limits(struct world *w, const struct answer_limits *limits)
     atomic_store_explicit(&w->has_chaos, limits->has_chaos, memory_order_relaxed);
 }
 
-/* `regions` are the world's from now on. */
+/* Builds a complete snapshot without publishing it. Takes ownership of `regions`, even on failure. */
 static int build_world(struct publisher *p, const struct publish_options *o, struct regions *regions,
                        struct world **out)
 {
@@ -436,7 +433,7 @@ static int build_world(struct publisher *p, const struct publish_options *o, str
     return 0;
 }
 
-/* Another world in the place of the one there is, if any. */
+/* Builds and publishes a new snapshot, and retires the current one, if any. */
 static int replace_world(struct publisher *p, const struct publish_options *o)
 {
     struct answers *a = p->answers;
@@ -467,8 +464,8 @@ static int replace_world(struct publisher *p, const struct publish_options *o)
     return 0;
 }
 
-/* The world stays. What new policies have marked is built now as it would be in a new world; without memory it is left
- * to the next flush. */
+/* Applies a reload that keeps the current snapshot. Names that policy changes made dirty are rebuilt now, or by the
+ * next flush if memory runs out. */
 static void keep_world(struct publisher *p, const struct publish_options *o)
 {
     struct world *w = atomic_load_explicit(&p->answers->world, memory_order_relaxed);

@@ -1,6 +1,6 @@
-/* Registry to answers. Fed with the registry's effects, it marks the names that a change touches; publish_flush
- * rebuilds each marked name once and swaps it in. Control thread only. What was replaced is freed by a later flush
- * (base/rcu.h); nothing here waits for a worker. */
+/* The publisher builds the answer database from the registry. publish_effect marks the names that a change affects as
+ * dirty, and publish_flush rebuilds each of them once and swaps it in. Replaced data is freed by a later flush
+ * (base/rcu.h), so nothing here waits for a worker. Control thread only; `now_ms` is on the lease clock. */
 #ifndef PUBLISH_PUBLISH_H
 #define PUBLISH_PUBLISH_H
 
@@ -17,119 +17,124 @@
 struct publisher;
 
 struct publish_domain {
-    struct dns_name apex;    /* folded exact */
-    const struct zone *zone; /* borrowed until the next publish_configure; NULL: no zone file */
+    struct dns_name apex;    /* In lower case. */
+    const struct zone *zone; /* Borrowed until the next publish_configure; NULL without a zone file. */
 };
 
 struct publish_options {
     const struct publish_domain *domains;
     size_t n_domains;
     uint32_t negative_ttl_s, ttl_min_s;
-    uint32_t ttl_s;            /* [dns] ttl: of synthesised apex records */
-    const uint8_t (*ns_v4)[4]; /* addresses of the synthesised ns.D */
+    uint32_t ttl_s;            /* TTL of synthesised apex records, from [dns] ttl. */
+    const uint8_t (*ns_v4)[4]; /* Addresses of the synthesised name server ns.DOMAIN. */
     size_t n_ns_v4;
     const uint8_t (*ns_v6)[16];
     size_t n_ns_v6;
     struct answer_limits limits;
-    const struct dns_name *clusters; /* folded exact: parts of the domains that other clusters have */
+    const struct dns_name *clusters; /* The subdomains of remote clusters, in lower case. */
     size_t n_clusters;
-    uint8_t failover[FAILOVER_MAX]; /* for services that nobody has heard of: service_policy.failover */
-    bool has_failover;              /* some service has */
+    uint8_t failover[FAILOVER_MAX]; /* Clusters to query for unknown services, as in service_policy.failover. */
+    bool has_failover;              /* At least one service has cross-cluster failover configured. */
     struct regions_options regions;
 };
 
+/* Creates a publisher, which borrows the database and the registry. Returns 0 or ERR_NOMEM. */
 int publisher_new(struct answers *a, const struct registry *r, struct publisher **out) MUST_CHECK;
-/* After the workers have ended, before answers_free and registry_free. */
+/* Frees the publisher. Call after the workers have stopped and before answer_db_free and registry_free. */
 void publisher_free(struct publisher *p);
-/* Domains, static records and options, at start and on reload. All or nothing; takes effect at once. Costs O(names) if
- * the domains, their records or a TTL changed, else O(static records), and the building of the names that are
- * marked. */
+/* Applies domains, static records and options at startup or on reload, atomically and immediately. Costs O(names) if
+ * the domains, their records or a TTL changed; otherwise O(static records) plus the rebuilding of dirty names. */
 int publish_configure(struct publisher *p, const struct publish_options *o, uint64_t now_ms) MUST_CHECK;
-/* EFFECT_CHANGE and EFFECT_LEASE; others are ignored. O(names of the instance), no building. When memory is short the
- * touched names stay marked and are built at a later flush: nothing is lost. `can_wait`: no reply tells of it, so the
- * next flush need not show it: a large answer is built again for such changes a fifth of the time at most. */
+/* Marks the names affected by an EFFECT_CHANGE or EFFECT_LEASE, in O(names of the instance), and ignores other effects.
+ * If memory runs out, a later flush catches up. Set `can_wait` if no reply acknowledges the change: rebuilds of a large
+ * name are then throttled to at most a fifth of the time. */
 void publish_effect(struct publisher *p, const struct effect *x, bool can_wait);
-/* Builds and swaps what is marked. Once per loop turn, before replies are sent. `mono_ms` is clock_mono_ms of the turn:
- * workers turn it into lease time by the difference. Returns 0, or ERR_NOMEM, or ERR_UNAVAILABLE while the answers are
- * behind: some names still serve what they served before and will be tried again at the next flush. */
+/* Builds and publishes the dirty names. Call once per event loop iteration, before replies are sent. Workers derive the
+ * lease clock from the difference between `now_ms` and the monotonic time `mono_ms`. Returns 0, ERR_NOMEM, or
+ * ERR_UNAVAILABLE while publishing is stalled. After an error, some names serve their old data until a later flush. */
 int publish_flush(struct publisher *p, uint64_t now_ms, uint64_t mono_ms) MUST_CHECK;
-/* Bytes that may wait for one grace period, beside the last flush before and those that wait for an earlier one. A
- * worker is online for microseconds; at 10,000 changes a second of answers of 2 kB this is three seconds of standing
- * still. What is retired beyond it would only grow until the worker goes on, so nothing more is built: names stay
- * marked. */
+/* Limit on the retired bytes queued for the next RCU grace period; one flush may overshoot it. Above it, publishing
+ * stalls and names stay dirty, because memory use would grow until the stalled worker resumes. Workers are normally
+ * online for microseconds. At 10,000 changes per second to 2 kB templates, the limit covers a three-second stall. */
 #define PUBLISH_RETIRED_MAX ((size_t)64 << 20)
-/* Since when (clock_mono_ms of a flush) nothing is built because of that; 0: all is well. */
+/* Returns the monotonic time since which PUBLISH_RETIRED_MAX has stalled publishing, or 0 if it is not stalled. */
 uint64_t publish_behind_since_ms(const struct publisher *p);
-/* When publish_flush has work again without a change: lower bounds of leases to look at; UINT64_MAX: none. */
+/* Returns when publish_flush must run next even without further changes (lease clock), or UINT64_MAX. */
 uint64_t publish_next_ms(const struct publisher *p);
-/* Names, by what is kept for them. Ids count while they are hot. */
+/* Name statistics, filled in by publish_counts. Instance names are counted only while cached. */
 struct publish_counts {
-    uint64_t names, hot; /* known; of them with answers */
-    uint64_t wants;      /* taken from the workers since the start */
+    uint64_t names, hot; /* All tracked names, and those with cached templates. */
+    uint64_t wants;      /* Build requests received from the workers since startup. */
 };
 void publish_counts(const struct publisher *p, struct publish_counts *out);
-/* Names built, and instances looked at for them, since the start: what changes cost, without a clock. */
+/* Returns the number of names built plus instances visited since startup, a clock-independent measure of work. */
 uint64_t publish_visits(const struct publisher *p);
 
-/* How clients of regions are answered when they ask for a service: see answer/db/spillover.h. */
+/* How the queries for one service are distributed among regions; see answer/db/spillover.h. */
 struct publish_shares {
-    size_t n;         /* regions, by their numbers less 1 */
-    bool is_regional; /* false: nobody is in a region, so all clients get all instances */
-    /* Weight in each region, with its part of those that are in none: in answers; registered, and in answers at some
-     * time; and what is normal there. */
+    size_t n;         /* Number of regions. The arrays are indexed by region number - 1. */
+    bool is_regional; /* False if no instance has a region, so that all clients get all instances. */
+    /* Weight per region: currently healthy; registered and healthy now or earlier; and the normal (baseline) weight.
+     * Instances without a region are divided equally among all regions. */
     uint64_t served[SPILL_REGIONS_MAX], present[SPILL_REGIONS_MAX], expected[SPILL_REGIONS_MAX];
-    uint8_t shares[SPILL_REGIONS_MAX * SPILL_REGIONS_MAX]; /* as spill_plan fills them */
+    uint8_t shares[SPILL_REGIONS_MAX * SPILL_REGIONS_MAX]; /* The output of spillover_plan. */
 };
-/* Whether anybody asks or not. O(instances). */
+/* Computes the service's current shares, even if it is not being queried. Costs O(instances). */
 void publish_shares(struct publisher *p, const struct service *s, struct publish_shares *out);
-const char *publish_region_of(const struct publisher *p, const struct instance *i); /* NULL: it is in none */
-const char *publish_region_name(const struct publisher *p, size_t region);          /* NULL: there are no more */
-/* Told when clients of a region have begun to be sent elsewhere for a service that they ask for, and when all of them
- * are at home again: after SPILL_TELL_MS, so that it is known how far it goes, and only if it is still so. From within
- * a flush. */
+/* Return the name of an instance's region, or of the region with a zero-based index; NULL if there is none. */
+const char *publish_region_of(const struct publisher *p, const struct instance *i);
+const char *publish_region_name(const struct publisher *p, size_t region);
+/* The callback set with publish_on_spillover runs inside publish_flush when a region starts or stops spilling over for
+ * a queried service. It is delayed by SPILLOVER_REPORT_MS so that it shows the full extent of a failure, and is skipped
+ * if the change has reverted by then. */
 #define SPILL_TELL_MS 10000
 typedef void publish_spill_hook(void *arg, const struct service *s, size_t region, const struct publish_shares *now);
 void publish_on_spill(struct publisher *p, publish_spill_hook *hook, void *arg);
+/* Return whether a service spills over from a region (zero-based index), and how many services do. */
 bool publish_is_spilling(const struct service *s, size_t region);
-uint64_t publish_spilling(const struct publisher *p, size_t region); /* for how many services */
+uint64_t publish_spilling(const struct publisher *p, size_t region);
 
-/* description_new for an instance that is registered here. If it does not say where it is, nor does its address, it is
- * where it was before, else in the region of this server. `in` may be changed. */
+/* Wraps description_new for an instance that registers with this server. If neither its attributes nor its address give
+ * a region, the instance keeps its previous region or gets this server's. May modify `in`. */
 int publish_describe(const struct publisher *p, const char *service, struct description_input *in,
                      const struct description_limits *limits, struct description **out, struct err *e) MUST_CHECK;
 
-/* One instance, balanced as DNS would (the PICK verb). ERR_NOTFOUND: nobody to give, the text says why. */
+/* Arguments of publish_pick. */
 struct publish_wanted {
-    const char *service, *tag, *port; /* the last two may be NULL */
-    const uint8_t *client;            /* its address, for its region; of 4 or 16 bytes, or 0: it came by no network */
+    const char *service, *tag, *port; /* `tag` and `port` are optional and may be NULL. */
+    const uint8_t *client;            /* Client address for region selection; client_len is 4, 16, or 0 if unknown. */
     size_t client_len;
 };
+/* publish_pick selects one instance for the PICK command, with the same load balancing as DNS. It returns ERR_NOTFOUND,
+ * with the reason in `e`, if no instance is eligible. */
 struct publish_pick {
     const struct instance *instance;
-    const struct region_address *address; /* how this client reaches it; NULL: at its own address */
+    const struct region_address *address; /* Address for the client's region, or NULL to use the default. */
     uint16_t port;
 };
 int publish_pick(struct publisher *p, const struct publish_wanted *w, struct publish_pick *out,
                  struct err *e) MUST_CHECK;
 
-#define REVERSE_MAX 8 /* instances that the name of an address leads to */
+#define REVERSE_MAX 8 /* Maximum number of instances in the answer to a PTR query. */
 
-/* What the name of a question stands for, and who may be in its answer: to tell why that is as it is. */
+/* The service or instances that a DNS name refers to. Used to explain a response to the operator. */
 struct publish_whose {
-    const struct instance *at_address[REVERSE_MAX]; /* if it is the name of an address; the rest is not set then */
+    const struct instance *at_address[REVERSE_MAX]; /* Instances of a PTR name, which has no `service`. */
     size_t n_at_address;
-    const struct service *service; /* NULL: the name is no service's; a static record may have it */
-    const char *label;             /* the tag, id or named port that it picks by; "": none */
-    bool is_id;                    /* of one instance, which is answered whatever its state */
-    void *name, *at;               /* of publish_whose_next */
+    const struct service *service; /* NULL if the name belongs to no service; it may still be a static name. */
+    const char *label;             /* The tag, instance id or port name that selects instances, or "". */
+    bool is_id;                    /* The name is that of one instance, which is returned whatever its state. */
+    void *name, *at;               /* Private iterator state of publish_lookup_next. */
 };
-/* `name` folded exactly. ERR_NOMEM. Valid until the next change. */
+/* Looks up a lower-case name. The result is valid until the next registry change. Returns 0 or ERR_NOMEM. */
 int publish_whose(struct publisher *p, const struct dns_name *name, struct publish_whose *out) MUST_CHECK;
-const struct instance *publish_whose_next(struct publish_whose *w); /* NULL: no more */
-/* The domains, by number; NULL: there are no more. In wire form. */
+/* Returns the next instance of the name, served or not, or NULL after the last one. */
+const struct instance *publish_whose_next(struct publish_whose *w);
+/* Returns the apex of the i-th local domain, or NULL if `i` is out of range. */
 const struct dns_name *publish_domain_at(const struct publisher *p, size_t i);
 
 extern const struct metric_table publish_metrics, region_metrics;
+/* Reports the publishing and region metrics. `mono_ms` is the current monotonic time. */
 void publish_collect(const struct publisher *p, uint64_t mono_ms, struct metric_sink *sink);
 
 #endif

@@ -1,25 +1,26 @@
-/* Answers by region. Where it matters who asks, a name's body leads to others, one for each region whose clients ask:
+/* Regional answers. If the answer depends on the client, a name's main template links to one variant for each region
+ * whose clients query it:
  *
- *     body ──► by region of the client ──► body of its home
- *                                     └──► while some spill over: by lot ──► bodies of its home and of other regions
+ *     template ──► by client region ──► template with the local instances
+ *                                  └──► during spillover: at random ──► templates of the local and other regions
  *
- * An answer has the instances of one region, because clients do not take the first one: of a mixture some would always
- * be elsewhere. So it is decided for each question where it goes, by the shares of answer/db/spillover.h. An instance
- * that is in no region is at home everywhere: it is in each of these bodies, and its weight counts for all regions in
- * equal parts.
+ * A response contains the instances of a single region, because clients do not reliably use the first record, and a
+ * mixture would always send some of them to a remote region. The region is chosen per query, by the shares from
+ * answer/db/spillover.h. An instance without a region appears in every variant, and its weight is divided equally among
+ * the regions.
  *
- * All of them are built with the body that leads to them and go with it; only rotation goes on. Whoever is sent to a
- * region gets the same body of it, so that each instance is written once more and not once for each region; but clients
- * for whom some instance has another address (ADDR) have bodies of their own. A region without a client that asks has
- * none: the first one waits for a flush, as for a cold name. */
+ * Variants are built and retired with their main template; only the rotation state is carried over. All clients sent to
+ * a region share its template, so an instance is stored once more rather than once per client region. Client regions
+ * for which an instance has a special address (ADDR) get their own templates. Variants are built lazily: the first
+ * query from a region waits for a flush, like any cache miss. */
 #include "publish/private.h"
 
 #include <stdlib.h>
 #include <string.h>
 
-/* ── who is where ── */
+/* ── regions and addresses of instances ── */
 
-/* What it says, or where its address is. */
+/* An explicit region attribute takes precedence over the region of the instance's address. */
 uint8_t pub_region_of(const struct regions *r, const struct description *d)
 {
     const char *name = attribute_text(d, ATTRIBUTE_REGION);
@@ -29,7 +30,7 @@ uint8_t pub_region_of(const struct regions *r, const struct description *d)
     return region == 0 && d->has_v6 ? regions_at(r, d->more->v6, sizeof(d->more->v6)) : region;
 }
 
-/* NULL: that is known, or there is no region that it could be in. */
+/* Returns the region to assign to an instance by default, or NULL if it already has one or this server has none. */
 static const char *assumed_region(const struct publisher *p, const char *service, const struct description *d)
 {
     if (p->regions == NULL || p->regions->own == 0 || attribute_text(d, ATTRIBUTE_REGION) != NULL ||
@@ -59,7 +60,7 @@ const char *publish_region_of(const struct publisher *p, const struct instance *
     return region != 0 ? p->regions->list[region - 1].name : NULL;
 }
 
-/* In a set of regions; 0: it is none. */
+/* Returns the region's bit in a region mask, or 0 for region 0 (no region). */
 static uint64_t bit_of(uint8_t region)
 {
     return region != 0 ? UINT64_C(1) << (region - 1) : 0;
@@ -107,9 +108,9 @@ const struct host_addresses *pub_reach(const struct publisher *p, const struct p
     return own;
 }
 
-/* ── the plan ── */
+/* ── spillover planning ── */
 
-/* Weights are multiplied by the number of regions, so that each gets its part of those that are in none. */
+/* Weights are multiplied by the number of regions, so that an instance without a region can be divided equally. */
 static void add_weight(struct spill_region *regions, size_t n, uint8_t in, uint64_t weight, bool is_served)
 {
     for (size_t k = in != 0 ? in - 1U : 0; k < (in != 0 ? in : n); k++) {
@@ -118,7 +119,7 @@ static void add_weight(struct spill_region *regions, size_t n, uint8_t in, uint6
     }
 }
 
-/* Who failed or is drained is expected as well: his clients still ask. */
+/* Failed and drained instances count towards the expected weight, because their clients still send queries. */
 bool pub_regions_weigh(const struct publisher *p, struct pub_name *n, struct spill_region *regions)
 {
     bool is_regional = false;
@@ -154,7 +155,8 @@ void pub_regions_plan(struct publisher *p, struct pub_name *n)
         return;
     (void)pub_regions_weigh(p, n, regions);
     if (n->normal == NULL)
-        n->normal = calloc(p->regions->n, sizeof(*n->normal)); /* without memory nothing is remembered */
+        /* If this allocation fails, the plan is computed without baselines. */
+        n->normal = calloc(p->regions->n, sizeof(*n->normal));
     for (size_t k = 0; k < p->regions->n && n->normal != NULL; k++)
         spill_saw(&n->normal[k], regions[k].expected, p->now_ms);
     pub_regions_share(p, n, regions, p->shares);
@@ -174,7 +176,7 @@ uint8_t pub_regions_draw(struct publisher *p, struct pub_name *n, uint8_t client
     return (uint8_t)(to + 1);
 }
 
-/* ── what is normal ── */
+/* ── baseline weights ── */
 
 bool pub_regions_miss(const struct publisher *p, const struct pub_name *n)
 {
@@ -220,24 +222,24 @@ void pub_regions_forget(struct publisher *p)
     }
 }
 
-/* ── building ── */
+/* ── building regional templates ── */
 
 static struct answer_body *next_of(const struct answer_body *b)
 {
     return (struct answer_body *)b->retired.next;
 }
 
-/* The bodies that a name's own leads to in one domain. */
+/* State for building the regional variants of one name in one domain. */
 struct building {
     struct publisher *p;
     struct pub_name *n;
     const struct dns_name *apex;
-    struct answer_body *first; /* the name's own, which is to know of the others */
-    /* by region: for all clients who get the addresses that everybody gets */
+    struct answer_body *first; /* The main template, which heads the list of its variants. */
+    /* Templates by target region, shared by all client regions that use the instances' default addresses. */
     struct answer_body *homes[SPILL_REGIONS_MAX + 1];
 };
 
-/* `p->source` is filled. */
+/* Builds a template from p->source and adds it to the main template's list of variants. */
 static int add_body(struct building *b, struct answer_body **out)
 {
     int rc = body_new(&b->p->source, out);
@@ -248,7 +250,7 @@ static int add_body(struct building *b, struct answer_body **out)
     return 0;
 }
 
-/* With the instances of `home`, 0: with all, for the clients of `client`. */
+/* Finds or builds the template with the instances of region `target` (0 for all) for clients in region `client`. */
 static int get_home(struct building *b, uint8_t client, uint8_t home, struct answer_body **out)
 {
     struct publisher *p = b->p;
@@ -266,11 +268,11 @@ static int get_home(struct building *b, uint8_t client, uint8_t home, struct ans
 }
 
 struct home {
-    uint8_t region; /* 0: all of them */
-    uint8_t until;  /* see body_other */
+    uint8_t region; /* Region whose instances are served, or 0 for all regions. */
+    uint8_t until;  /* Exclusive upper bound of the spillover slots that select this region. */
 };
 
-/* Those that answer the region's clients, their own first. Returns how many. */
+/* Lists the regions that serve clients in region `client`, local region first. Returns their number. */
 static uint8_t choose_homes(const struct publisher *p, const struct pub_name *n, uint8_t client,
                             struct home homes[SPILL_REGIONS_MAX])
 {
@@ -306,7 +308,7 @@ static int build_region(struct building *b, uint8_t client, struct body_other *o
     return rc;
 }
 
-/* Of a region's clients; 0: there is none. */
+/* Returns the template's rotation id for a client region, or 0 if it has none. The template may be NULL. */
 static uint32_t rotation_of(const struct answer_body *b, uint8_t region)
 {
     return b != NULL && region < b->n_others ? body_others(b)[region].rotation : 0;
@@ -330,7 +332,7 @@ int pub_regions_build(struct publisher *p, struct pub_name *n, const struct dns_
     return rc;
 }
 
-/* ── a body and all that it leads to ── */
+/* ── operations on a template and its variants ── */
 
 void pub_body_retire(struct publisher *p, struct answer_body *b, const struct answer_body *kept)
 {

@@ -1,10 +1,10 @@
-/* Did a reload change any name? The domains, the records of their zone files, the addresses and TTLs that stand in
- * synthesised records and the smallest TTL of all answers are written down in one row of bytes, each of variable length
- * after its length, so that two rows are equal only if all of it is. Where in a file a record stands is left out; the
- * order of the records is not, because answers keep it.
+/* Builds the key that shows whether a reload needs a new snapshot. The key serialises the domains, their zone file
+ * records, the addresses and TTLs of synthesised records, the minimum TTL, and the region and failover options.
+ * Variable-length fields have a length prefix, so equal keys imply equal inputs. Line numbers are omitted, but record
+ * order is included because responses preserve it.
  *
- * Exact bytes and not a hash: what takes two different files for the same serves the wrong one. They cost about what
- * the records cost in the zone itself. */
+ * The key is not hashed, because a collision would keep outdated records in service. It takes about as much memory as
+ * the zone's records. */
 #include <string.h>
 
 #include "publish/private.h"

@@ -1,13 +1,13 @@
-/* The names of addresses: PTR records for the instances that are there, whatever their state.
+/* Reverse lookups: PTR records for the instances at an address, whatever their state.
  *
- *     question ──► answers->addresses: is anybody there? ──► want ──► pub_reverse: a node, built from who is there
+ *     query ──► address index: any instance? ──► build request ──► pub_reverse: a node built from the instances
  *
- * The name has a node only while it is asked for: KEPT_MS after it was wanted it goes, and the next question wants it
- * again, so nobody has to follow the leases of who is in it: the bound of its TTLs is low at worst. Each change of an
- * instance at the address builds it again with the turn. A static name of the same spelling wins.
+ * A PTR name is evicted CACHE_MS after it was requested, and the next query requests it again. Lease renewals therefore
+ * need no tracking: at worst the TTL is too short. A change to an instance at the address rebuilds the name in the same
+ * event loop iteration. A static name takes precedence.
  *
- * What can go wrong is memory: a name stays marked, serves what it served, and is tried again; an instance that could
- * not be noted is taken from the registry again with its service. */
+ * If memory runs out, the name stays dirty, serves its old data and is retried. An instance that could not be indexed
+ * is reloaded from the registry with its service. */
 #include "publish/private.h"
 
 #include <stdlib.h>
@@ -16,16 +16,16 @@
 #include "dns/reverse.h"
 
 #define KEPT_MS     5000
-#define FORGET_TURN 4096 /* names that go in a turn at most */
-#define LOOKED_MAX  1000 /* instances at an address, among which the first ones are searched */
-#define BYTES_MAX   400  /* of records: with the longest question and OPT they fit into DNS_UDP_MIN */
+#define FORGET_TURN 4096 /* Maximum number of PTR names evicted per event loop iteration. */
+#define LOOKED_MAX  1000 /* Maximum number of instances at one address searched for the earliest registered. */
+#define BYTES_MAX   400  /* Limit on PTR record bytes, so that any response with OPT fits in DNS_UDP_MIN. */
 
 struct pub_reverse {
-    struct map_node node; /* in publisher->reverse.names */
-    struct list link;     /* in publisher->reverse.kept */
-    struct list marked;   /* in publisher->reverse.marked while it is to be built */
+    struct map_node node; /* Entry in publisher->reverse.names. */
+    struct list link;     /* Entry in publisher->reverse.cached. */
+    struct list marked;   /* In publisher->reverse.dirty while the name needs building. */
     uint64_t until_ms;
-    struct answer_node *published; /* the world's, as is its body; NULL: not yet */
+    struct answer_node *published; /* The snapshot owns this node and its template. NULL until built. */
     struct dns_name name;
 };
 
@@ -33,7 +33,7 @@ struct pub_reverse {
 
 struct reverse_address {
     uint8_t bytes[REVERSE_ADDRESS_MAX];
-    size_t len; /* 4 or 16; 0: none */
+    size_t len; /* 4 or 16 bytes, or 0 if the name does not encode an address. */
     uint32_t hash;
 };
 
@@ -44,7 +44,7 @@ static struct reverse_address address_new(const struct publisher *p, const void 
     return a;
 }
 
-/* Returns how many the description has; it may be NULL. */
+/* Stores the spec's IPv4 and IPv6 addresses in `out` and returns their number. `d` may be NULL. */
 static size_t addresses_of(const struct publisher *p, const struct description *d, struct reverse_address out[2])
 {
     size_t n = 0;
@@ -69,7 +69,7 @@ static bool has_address(const struct description *d, const struct reverse_addres
     return memcmp(a->bytes, a->len == sizeof(d->v4) ? d->v4 : d->more->v6, a->len) == 0;
 }
 
-/* ── who is there ── */
+/* ── finding the instances at an address ── */
 
 static struct pub_reverse *find(const struct publisher *p, const struct reverse_address *a)
 {
@@ -83,7 +83,7 @@ static struct pub_reverse *find(const struct publisher *p, const struct reverse_
 
 struct search {
     struct reverse_address address;
-    const struct instance **found; /* in order of registration */
+    const struct instance **found; /* The matching instances, in registration order. */
     size_t n, n_looked;
 };
 
@@ -114,7 +114,7 @@ size_t pub_reverse_members(struct publisher *p, const struct dns_name *name, con
     return is_hidden ? 0 : s.n;
 }
 
-/* ── what is asked for ── */
+/* ── cached PTR names ── */
 
 static void mark(struct publisher *p, const struct reverse_address *a)
 {
@@ -156,7 +156,7 @@ void pub_reverse_forget(struct publisher *p)
         forget(p, CONTAINER_OF(p->reverse.kept.next, struct pub_reverse, link));
 }
 
-/* ── instances come and go ── */
+/* ── address index updates ── */
 
 int pub_reverse_attach(struct publisher *p, const struct instance *i)
 {
@@ -188,7 +188,7 @@ void pub_reverse_changed(struct publisher *p, const struct instance *i)
         mark(p, &at[k]);
 }
 
-/* ── building ── */
+/* ── building PTR templates ── */
 
 static void unpublish(struct publisher *p, struct world *w, struct pub_reverse *r)
 {
@@ -200,7 +200,7 @@ static void unpublish(struct publisher *p, struct world *w, struct pub_reverse *
     forget(p, r);
 }
 
-/* Where the names of instances are that addresses lead to: the first domain that is no reverse zone; NULL: none. */
+/* Returns the domain of PTR targets: the first one that is not a reverse zone, or NULL if there is none. */
 static const struct dns_name *target_apex(const struct world *w)
 {
     for (size_t d = 0; d < w->n_domains; d++)
@@ -209,7 +209,7 @@ static const struct dns_name *target_apex(const struct world *w)
     return NULL;
 }
 
-/* As many records as stay small. */
+/* Fills p->source with one PTR record per instance, up to BYTES_MAX bytes. */
 static void fill_source(struct publisher *p, const struct dns_name *apex, const struct instance *const *members,
                         size_t n)
 {
@@ -225,7 +225,7 @@ static void fill_source(struct publisher *p, const struct dns_name *apex, const 
         struct dns_name target;
         if (!pub_target_suffix(&target, i->service, apex) ||
             dns_name_prepend(&target, i->desc->id, strlen(i->desc->id)) != 0)
-            continue; /* cannot be with the limits of names and domains */
+            continue; /* Unreachable, given the length limits on names and domains. */
         len += RR_FIXED + target.len;
         struct body_rr *rr = len <= BYTES_MAX ? body_source_rr(s) : NULL;
         if (rr == NULL)

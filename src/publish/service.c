@@ -1,14 +1,14 @@
-/* Builds the answers of one name and swaps them in, domain by domain.
+/* Builds the templates of one name and publishes them, domain by domain.
  *
- *     members ──► body_source ──► body_new ──► nodes: the name, and its aliases of SRV form
+ *     members ──► template_source ──► template_new ──► nodes: the name and its SRV aliases
  *
- * A cold name gets its nodes all the same, because they say what exists; who asks for one of them makes it hot.
+ * An uncached name still gets its nodes, because they record that it exists.
  *
- * First everything that needs memory: the body, nodes that are missing. Then the swap, which cannot fail. If memory is
- * short the nodes that were made are taken back, the old answer goes on being served, and the name stays marked.
+ * The template and any missing nodes are allocated first, so that the swap cannot fail. If memory runs out, the new
+ * nodes are removed, the old template stays in service and the name stays dirty.
  *
- * A static name of the same spelling wins, for each node on its own: the name may be hidden while its alias
- * is published. The node of a service then stays as an empty non-terminal, because its ids are below it. */
+ * A static name takes precedence, node by node, so a name may be shadowed while its alias is published. A shadowed
+ * service keeps its node as an empty non-terminal, because its instance names are below it. */
 #include "publish/private.h"
 
 #include <stdio.h>
@@ -18,15 +18,15 @@
 #include "base/hash.h"
 #include "dns/wire.h"
 
-#define REST_NS 1200 /* for each member of a body: four times what building costs */
-#define PASSED  64   /* members that are not for a body cost as much as one that is */
+#define REST_NS 1200 /* Pause between rebuilds, per instance: four times the cost of building it. */
+#define PASSED  64   /* Skipping this many instances of other regions costs as much as building one. */
 
-/* ── which nodes a name wants in a domain ── */
+/* ── the nodes that a name needs in a domain ── */
 
 struct wanted {
     struct dns_name name;
     bool is_wanted, is_srv_only;
-    bool is_hidden; /* by a static name: wanted only for the names below */
+    bool is_hidden; /* Shadowed by a static name, so the node is needed only for the names below it. */
 };
 
 static bool name_of_labels(struct dns_name *out, const struct dns_name *apex, const char *const *labels)
@@ -102,7 +102,7 @@ static bool dedupe_reset(struct publisher *p, size_t n)
     return true;
 }
 
-/* An address is given once, with the weights of all instances that share it. */
+/* Adds an address record. Instances that share an address get one record with the sum of their weights. */
 static void add_address(struct publisher *p, const struct body_set_source *set, const uint8_t *address, size_t len,
                         uint32_t weight)
 {
@@ -128,7 +128,7 @@ static void add_address(struct publisher *p, const struct body_set_source *set, 
     }
 }
 
-/* Of those that are for p->view. */
+/* Adds the A or AAAA records of the instances in the regional variant p->view. */
 static void add_members(struct publisher *p, const struct body_set_source *set, uint16_t type)
 {
     const struct pub_members *m = &p->members;
@@ -145,8 +145,8 @@ static void add_members(struct publisher *p, const struct body_set_source *set, 
     }
 }
 
-/* Where all at home have IPv6 alone, clients without it are sent elsewhere. Not the other way round: clients that have
- * both prefer IPv6, and would leave home for it. */
+/* Adds the A or AAAA RRset. If the region has no IPv4 address, the A RRset uses all regions. AAAA has no such fallback,
+ * because dual-stack clients prefer IPv6 and would leave their region for it. */
 static void add_addresses(struct publisher *p, uint16_t type, uint32_t ttl_s, const struct service_policy *policy)
 {
     const struct pub_members *m = &p->members;
@@ -166,8 +166,8 @@ static void add_addresses(struct publisher *p, uint16_t type, uint32_t ttl_s, co
     }
 }
 
-/* In the case that is shown, with '-' for '_': a target is a host name (RFC 952, RFC 1123), and clients refuse '_' in
- * those. Lookups take one for the other, so it resolves. */
+/* Preserves the case of the service name but replaces '_' by '-', because a target is a host name (RFC 952, RFC 1123),
+ * in which clients reject '_'. Lookups treat both characters as equal, so the target resolves. */
 bool pub_target_suffix(struct dns_name *out, const struct service *s, const struct dns_name *apex)
 {
     char host[SERVICE_NAME_MAX + 1];
@@ -185,9 +185,9 @@ static void add_srv_record(struct publisher *p, const struct pub_member *m, cons
     struct host_addresses own;
     const struct host_addresses *a = pub_reach(p, m, &own);
     if (a == NULL)
-        return; /* a target without an address is of no use */
+        return; /* The host name is unresolved, and a target without an address is useless. */
     if (1 + id_len + suffix->len > DNS_NAME_MAX)
-        return; /* cannot be with the limits of names and domains */
+        return; /* Unreachable, given the length limits on names and domains. */
     struct body_rr *rr = body_source_rr(&p->source);
     if (rr == NULL)
         return;
@@ -221,7 +221,7 @@ static void add_srv(struct publisher *p, const struct pub_name *n, const struct 
             add_srv_record(p, &p->members.by_priority[i], &suffix, ttl_s);
 }
 
-/* RFC 6763 section 6: one string for each pair, a single empty one if there is none. */
+/* Adds the metadata as TXT: one key=value string per pair, or a single empty string (RFC 6763 section 6). */
 static void add_txt(struct publisher *p, const struct description *d, uint32_t ttl_s)
 {
     if (body_source_set(&p->source, DNS_TXT, ttl_s) == NULL)
@@ -245,7 +245,7 @@ static void add_txt(struct publisher *p, const struct description *d, uint32_t t
     body_source_end(&p->source, rr);
 }
 
-/* RFC 8914: why there is nobody to serve, or those who should not be: by on_empty or a guard. */
+/* Adds an EDE (RFC 8914) that explains an empty answer, or unhealthy instances served by on_empty or protection. */
 static void add_ede(struct publisher *p)
 {
     const struct pub_members *m = &p->members;
@@ -263,7 +263,7 @@ static void add_ede(struct publisher *p)
     s->ede_len = (uint8_t)(6 + len);
 }
 
-/* An id is one instance and nobody else. */
+/* Adds the service's failover clusters. Instance names identify one specific instance and never fail over. */
 static void add_elsewhere(struct publisher *p, const struct pub_name *n, const struct dns_name *apex, uint32_t ttl_s)
 {
     if (n->owner != NULL)
@@ -294,7 +294,7 @@ void pub_source_fill(struct publisher *p, const struct pub_name *n, const struct
         add_txt(p, n->owner->desc, ttl_s);
 }
 
-/* ── places ── */
+/* ── publishing nodes ── */
 
 static void unplace(struct publisher *p, struct world *w, struct pub_place *at)
 {
@@ -314,7 +314,7 @@ static struct node_state state_of(const struct pub_name *n, const struct wanted 
                                .is_rotated = body != NULL && body != &body_cold && n->owner == NULL};
 }
 
-/* Makes the wanted nodes that are missing; takes them back if one cannot be made. */
+/* Creates the planned nodes that are missing. If one cannot be created, removes the new ones again. */
 static int acquire_nodes(struct publisher *p, struct world *w, const struct dns_name *apex, const struct pub_name *n,
                          const struct wanted *wanted, struct answer_body *body, struct pub_place *at)
 {
@@ -336,7 +336,7 @@ static int acquire_nodes(struct publisher *p, struct world *w, const struct dns_
     return rc;
 }
 
-/* Cannot fail. */
+/* Points the nodes to the new template, removes unneeded nodes and retires the old template. Cannot fail. */
 static void swap_nodes(struct publisher *p, struct world *w, const struct pub_name *n, const struct wanted *wanted,
                        struct answer_body *body, struct pub_place *at)
 {
@@ -356,7 +356,7 @@ static void swap_nodes(struct publisher *p, struct world *w, const struct pub_na
     at->body = body != &body_cold ? body : NULL;
 }
 
-/* Of a hot name. */
+/* Builds the template of a cached name and its regional variants. `before` is the previous template, or NULL. */
 static int build(struct publisher *p, struct pub_name *n, const struct dns_name *apex, bool is_nxdomain,
                  const struct answer_body *before, struct answer_body **out)
 {
@@ -372,7 +372,7 @@ static int build(struct publisher *p, struct pub_name *n, const struct dns_name 
     return rc;
 }
 
-/* `has_members`: of the name, gathered because somebody asks for it or its nodes depend on them. */
+/* Publishes the name in domain `d`. `has_members` is true if p->members has been collected for this name. */
 static int place(struct publisher *p, struct world *w, struct pub_name *n, size_t d, bool has_members,
                  struct pub_place *at)
 {
@@ -406,7 +406,7 @@ static int place(struct publisher *p, struct world *w, struct pub_name *n, size_
     if (rc == 0)
         swap_nodes(p, w, n, wanted, body, at);
     else if (body != NULL && body != &body_cold)
-        pub_body_retire(p, body, at->body); /* a new node may have shown it */
+        pub_body_retire(p, body, at->body); /* A worker may have seen it through a new node. */
     return rc;
 }
 

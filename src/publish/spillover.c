@@ -1,11 +1,11 @@
-/* Who spills over, for people: the log, `rollcall ls`, /metrics.
+/* Reports regional spillover to operators: the log, `rollcall ls` and /metrics.
  *
- * A service is looked at whenever its answers by region are planned, so that costs next to nothing, and is true for
- * clients that ask. While a region spills over its service stays hot, and is planned again each minute: so the end is
- * noticed though nobody may ask any more. People are told a little later, of what is still so then: a rack that fails
- * is one line with the whole of it, and an instance on the edge is not a line for each time.
+ * The state is updated whenever a service's regional answers are planned, which costs almost nothing and covers the
+ * services that clients query. During spillover the service stays cached and is replanned every minute, so the end is
+ * detected even without queries. Reports are delayed and describe the state at that later time: a rack failure produces
+ * one complete log line, and a flapping instance does not produce one per transition.
  *
- * While nobody at all is served there is nowhere to spill to: that is neither beginning nor end. */
+ * While no region has healthy instances there is nowhere to spill over to, and the state is left unchanged. */
 #include "publish/private.h"
 
 void pub_spilling_note(struct publisher *p, struct pub_name *n, const struct spill_region *regions)

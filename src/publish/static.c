@@ -1,8 +1,8 @@
-/* Static names: the zone file of each domain, and what an apex must have and the file does not give: SOA, NS, and the
- * address of the name server. Built into a world that nobody sees yet, so the first failure ends it.
+/* Publishes static names: each domain's zone file, plus the SOA, NS and name server addresses if the file lacks them.
+ * The snapshot is not visible to workers yet, so the first error simply aborts the build.
  *
- * Sets of addresses and name servers are rotated, others keep the order of the file. SRV, MX and NS records bring the
- * addresses of their targets along where the same file has them. */
+ * A, AAAA and NS RRsets are rotated; other types keep the order of the file. SRV, MX and NS records get their targets'
+ * addresses as additional records if the same file has them. */
 #include "publish/private.h"
 
 #include <stdlib.h>
@@ -19,12 +19,12 @@ struct builder {
     struct world *w;
     struct world_domain *domain;
     const struct publish_options *o;
-    const struct zone *zone; /* may be NULL */
-    struct dns_name ns;      /* ns.D; len 0: the zone file names other servers */
-    bool is_ns_ours;         /* the zone file has nothing at ns.D */
+    const struct zone *zone; /* NULL if the domain has no zone file. */
+    struct dns_name ns;      /* The name ns.DOMAIN; its length is 0 if the zone file has its own NS records. */
+    bool is_ns_ours;         /* The zone file has no records at ns.DOMAIN, so its addresses are synthesised. */
 };
 
-/* ── one set ── */
+/* ── RRsets ── */
 
 static uint8_t target_offset(uint16_t type)
 {
@@ -38,7 +38,7 @@ static void add_extras_of_type(struct builder *b, struct body_rr *rr, const stru
         body_source_extra(&b->p->source, rr, type, set->ttl, set->rdata[i].wire, set->rdata[i].len);
 }
 
-/* Of ns.D: what a question for it would get. */
+/* Adds the addresses of ns.DOMAIN, from the zone file or synthesised, as additional records. */
 static void add_ns_extras(struct builder *b, struct body_rr *rr)
 {
     const struct publish_options *o = b->o;
@@ -64,7 +64,7 @@ static bool target_of(const struct zone_rdata *rdata, size_t skip, struct dns_na
     return true;
 }
 
-/* A target that several records name gets its addresses once, with the first. */
+/* Returns true if no earlier record has this target. Only the first gets the target's additional records. */
 static bool is_first_with_target(const struct zone_rrset *set, size_t index, size_t skip, const struct dns_name *target)
 {
     struct dns_name other;
@@ -130,7 +130,7 @@ static int publish_name(struct builder *b, const struct dns_name *name)
     return rc;
 }
 
-/* ── the apex ── */
+/* ── zone apex ── */
 
 static uint32_t smallest(uint32_t a, uint32_t b)
 {
@@ -151,7 +151,7 @@ static void synthesise_soa(struct builder *b, const struct zone_rrset *ns)
     if (ns != NULL && !target_of(&ns->rdata[0], 0, &primary))
         return;
     if (dns_name_prepend(&rname, "hostmaster", 10) != 0)
-        return; /* domains are short enough */
+        return; /* Unreachable, given the length limit on domains. */
     struct wire_writer w = wire_writer(rdata, sizeof(rdata));
     wire_write(&w, primary.wire, primary.len);
     wire_write(&w, rname.wire, rname.len);
@@ -214,7 +214,7 @@ static int publish_ns_name(struct builder *b)
     return publish_name(b, &b->ns);
 }
 
-/* ── a domain ── */
+/* ── domains ── */
 
 static int owner_compare(const void *a, const void *b)
 {
@@ -227,7 +227,7 @@ static int owner_compare(const void *a, const void *b)
     return memcmp(m.wire, n.wire, m.len);
 }
 
-/* `sets` are sorted by owner; publishes the names one by one, the apex with what it lacks. */
+/* Publishes every owner name except the apex, which publish_apex handles. `sets` must be sorted by owner. */
 static int publish_owners(struct builder *b, const struct zone_rrset *const *sets, size_t n)
 {
     int rc = 0;
@@ -295,7 +295,7 @@ static int publish_domain(struct builder *b)
     return rc;
 }
 
-/* As RFC 6303 section 3 has it for private addresses, but for the times: an instance may come at any moment. */
+/* Builds the SOA for PTR names as in RFC 6303 section 3, but with shorter timers: instances can appear at any time. */
 static void add_reverse_soa(struct world *w, const struct publish_options *o)
 {
     static const uint8_t apex[] = "\4arpa", mailbox[] = "\6nobody\7invalid";

@@ -1,17 +1,16 @@
-/* How long an answer may be kept: its TTL must not pass the end of the first lease in it. The workers subtract; here a
- * lower bound of that end is kept for each name.
+/* A TTL must not extend past the earliest lease expiry in the answer. This file maintains a lower bound on that expiry
+ * for each name, from which the workers compute the TTL.
  *
- * A bound that is too low makes a TTL too short, never wrong, so a renewal does not touch the bounds of the names that
- * the instance shares with others. They are looked at again when they come near enough to shorten a TTL: by then the
- * instances have renewed, mostly, and the new bound is a lease ahead. A bound that stays near belongs to an instance
- * that did not renew; if it does so late, its renewal asks for another look, at most every LOOK_MS for each name. An
- * instance's own name has the exact end at all times; a lease that is cut short lowers all its names at once.
+ * A bound that is too low only shortens the TTL, so a renewal does not update the names that the instance shares with
+ * others. A bound is recomputed when it is about to shorten the TTL; by then most instances have renewed, and it moves
+ * a lease ahead. If an instance renews late, the renewal triggers another recomputation, at most once per RECOMPUTE_MS
+ * and name. An instance name always has the exact expiry, and a shortened lease lowers all bounds at once.
  *
- * Only hot names have bounds: a name that becomes hot is built with the exact end. */
+ * Only cached names have bounds. A newly cached name starts with the exact expiry. */
 #include "publish/private.h"
 
 #define LOOK_MS   100
-#define MARGIN_MS 100 /* looks come this much before a TTL would get shorter */
+#define MARGIN_MS 100 /* A bound is recomputed this long before it would start to shorten the TTL. */
 
 static void name_set_lapse(const struct publisher *p, struct pub_name *n, uint64_t lapse_ms)
 {
@@ -74,7 +73,7 @@ void pub_lapse_effect(struct publisher *p, const struct instance *i, uint64_t ol
 {
     const struct pub_instance *pi = i->publish;
     if (pi == NULL)
-        return; /* to be taken from the registry by the next flush */
+        return; /* The instance is not attached yet; the next flush loads it from the registry. */
     struct pub_service *s = i->service->publish;
     pub_lapse_own(p, i);
     bool is_cut = i->deadline_ms < old_deadline_ms;
@@ -88,8 +87,8 @@ void pub_lapse_effect(struct publisher *p, const struct instance *i, uint64_t ol
         shared_effect(p, pi->carried[k].name, i, is_cut);
 }
 
-/* The first end among those who are served, or among those who are given where nobody of a name is; for those who are
- * served only because of the guard, at most its end. */
+/* Recomputes the bound as the earliest expiry among the instances in the name's answer. An instance that is served only
+ * because of protection mode expires no later than that mode ends. */
 static void look(struct publisher *p, struct pub_name *n)
 {
     uint64_t served_ms = UINT64_MAX, any_ms = UINT64_MAX, guard_ms = service_guard_end_ms(n->service->service);

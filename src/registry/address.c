@@ -1,4 +1,4 @@
-/* Reads bytes from the network: names that clients register, addresses that name servers give. */
+/* All input is untrusted: host names come from registering clients, and their addresses from name servers. */
 #include "registry/address.h"
 
 #include <arpa/inet.h>
@@ -13,7 +13,7 @@ static bool is_inner(char c)
     return c == '-' || c == '_';
 }
 
-/* The length of a label that `at` begins with; 0: it does not. */
+/* Returns the length of the label at `at`, or 0 if it is invalid. */
 static size_t label_len(const char *at)
 {
     size_t len = 0;
@@ -31,9 +31,9 @@ bool host_name_is_valid(const char *name)
     return len > 0 && at[len] == '\0' && strlen(name) <= HOST_NAME_LEN_MAX && strspn(at, "0123456789") < len;
 }
 
-/* ── of an instance ── */
+/* ── instance addresses ── */
 
-/* Can somebody connect to it? */
+/* Excludes 0.0.0.0/8, multicast and reserved addresses, to which clients cannot connect. */
 static bool is_of_one_v4(const uint8_t *v4)
 {
     return v4[0] != 0 && v4[0] < 224;
@@ -61,7 +61,7 @@ static int check(const struct address *a, const char *text, struct err *e)
     return 0;
 }
 
-/* False: it is none. */
+/* Parses one IP address. Returns false if it is invalid or `out` already has an address of that family. */
 static bool parse_one(const char *text, size_t len, struct address *out)
 {
     char one[INET6_ADDRSTRLEN];
@@ -95,7 +95,7 @@ int address_parse(const char *text, struct address *out, struct err *e)
     return check(out, text, e);
 }
 
-/* ── of a host ── */
+/* ── resolved addresses of a host name ── */
 
 static void insert(uint8_t *all, uint8_t *n, size_t size, const uint8_t *address)
 {

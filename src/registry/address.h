@@ -1,4 +1,4 @@
-/* Where an instance is: addresses, or the name of its host; and the addresses that such a name stands for. */
+/* Instance addresses, which are IP addresses or a host name, and the address sets that host names resolve to. */
 #ifndef REGISTRY_ADDRESS_H
 #define REGISTRY_ADDRESS_H
 
@@ -7,34 +7,34 @@
 
 #include "base/err.h"
 
-#define HOST_NAME_LEN_MAX  253 /* RFC 1035 section 2.3.4, without the dot at the end */
-#define HOST_ADDRESSES_MAX 8   /* of each family; more are cut */
+#define HOST_NAME_LEN_MAX  253 /* Excluding the final dot (RFC 1035 section 2.3.4). */
+#define HOST_ADDRESSES_MAX 8   /* Per address family. Further addresses are dropped. */
 
-/* Labels of letters and digits, with '-' and '_' inside, and dots between; the last one is no number, so that a broken
- * address is no name (RFC 1123 section 2.1). */
+/* Validates a host name. Labels consist of letters and digits, with '-' and '_' allowed inside. The last label must not
+ * be numeric, so that a mistyped IP address is not accepted as a name (RFC 1123 section 2.1). */
 bool host_name_is_valid(const char *name);
 
 struct address {
     bool has_v4, has_v6;
     uint8_t v4[4], v6[16];
-    const char *host; /* the text itself, if it is a name; NULL: it is not */
+    const char *host; /* Points to the parsed string if it is a host name, otherwise NULL. */
 };
 
-/* One IPv4 address, one IPv6 address, one of each with a comma between, or the name of a host. ERR_BADARG. */
+/* Parses an IPv4 address, an IPv6 address, a comma-separated pair of both, or a host name. Returns 0 or ERR_BADARG. */
 int address_parse(const char *text, struct address *out, struct err *e) MUST_CHECK;
 
-/* In order, each once: two are the same when their bytes are. Zero it first. */
+/* A sorted set of addresses. Zero it before use, so that two sets can be compared with memcmp. */
 struct host_addresses {
     uint8_t n_v4, n_v6;
     uint8_t v4[HOST_ADDRESSES_MAX][4];
     uint8_t v6[HOST_ADDRESSES_MAX][16];
 };
 
-/* Unless nobody can connect to it. Of too many the lowest stay, so that a cut set changes no more than it must. */
+/* Adds an address if it is usable for unicast. A full set keeps the lowest addresses, which keeps it stable. */
 void host_addresses_add(struct host_addresses *a, bool is_v6, const uint8_t *address);
 
 #define ONE_ADDRESS_TEXT_MAX 46 /* INET6_ADDRSTRLEN */
-/* The i-th address, those of IPv4 first; NULL: there are no more. Returns out. */
+/* Formats the i-th address, counting IPv4 addresses first. Returns `out`, or NULL if `i` is out of range. */
 char *host_addresses_text(const struct host_addresses *a, unsigned i, char out[ONE_ADDRESS_TEXT_MAX]);
 
 static inline bool host_addresses_has_any(const struct host_addresses *a)

@@ -1,4 +1,4 @@
-/* Uniform access to the attributes of a description, and the comparison that is built on it. Only the repeatable
+/* Generic access to the attributes of an instance spec, and the comparison that is built on it. Only the repeatable
  * attributes need code here, because each has its own representation. */
 #include "registry/attribute.h"
 

@@ -62,13 +62,14 @@ enum attribute_type { ATTR_NUMBER, ATTR_STRING, ATTR_FLAG, ATTR_LIST, ATTR_MAP }
 
 struct attribute {
     const char *keyword, *name, *usage;
-    const char *stored_as;                            /* the first word of its lines in description_text.h */
-    const char *separator;                            /* between the key and the value of a map in description_text.h */
-    int (*validate)(const char *text, struct err *e); /* for a string; NULL accepts 1 to `max` printable bytes */
+    const char *stored_as;                            /* Keyword in the storage format (spec_text.h). */
+    const char *separator;                            /* Separates a map's key and value in the storage format. */
+    int (*validate)(const char *text, struct err *e); /* For strings. If NULL, 1 to `max` printable bytes are valid. */
     enum attribute_type type;
     uint32_t min, max, fallback; /* the range and the default of a number */
     uint16_t input;              /* the offset of a single value in struct description_input */
-    uint16_t member; /* if not 0, the offset of a uint16_t in struct description, which has its own column in stores */
+    /* Offset of its uint16_t member in struct instance_spec, or 0 if it has none. Stores give such members a column. */
+    uint16_t member;
     bool is_repeatable;
     bool is_folded;       /* the string is normalized by label_fold */
     bool is_listed_empty; /* LIST includes it even without items */
@@ -78,12 +79,12 @@ extern const struct attribute attribute_table[N_REGISTER_OPTIONS];
 struct description;
 struct description_input;
 
-/* Returns a single value without a `member` as text that `d` owns, or NULL if it is not set. */
+/* Returns the text of a non-repeatable attribute that has no struct member, or NULL if unset. `d` owns the string. */
 const char *attribute_text(const struct description *d, enum attribute_id id);
 /* Returns a number, or its default if it is not set. A flag is 0 or 1. */
 uint32_t attribute_number(const struct description *d, enum attribute_id id);
 
-/* One value of any attribute, as attribute_add accepts it. The strings point into the description or into `buffer`. */
+/* One value of any attribute, as attribute_add accepts it. The strings point into the spec or into `buffer`. */
 struct attribute_item {
     const char *key; /* NULL unless the attribute is a map */
     const char *value;
@@ -91,7 +92,7 @@ struct attribute_item {
 };
 /* Returns the number of items, which is 0 or 1 for a single value. */
 size_t attribute_count(const struct description *d, enum attribute_id id);
-/* `i` must be less than attribute_count. */
+/* Gets the i-th value of an attribute. `i` must be less than attribute_count. */
 void attribute_get(const struct description *d, enum attribute_id id, size_t i, struct attribute_item *out);
 
 /* Storage for the repeatable attributes of an input. The caller owns the arrays and must make them large enough. */

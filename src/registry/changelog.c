@@ -1,11 +1,11 @@
-/* The ring of changes. The control thread appends one entry per change of an instance and drops the oldest when the
- * ring is full; each watcher asks for what comes after the revision it has.
+/* The control thread appends an entry for each instance change and evicts the oldest when the ring is full. Each
+ * watcher requests the changes after the last revision that it has seen.
  *
- *     ring:  [rev 57][rev 58][rev 61][rev 62]      lost = 55: the newest revision that was here and is no longer
- *              ^first                                reach(55), reach(56) .. yes    reach(54): no
+ *     ring:  [rev 57][rev 58][rev 61][rev 62]      last_evicted = 55
+ *              ^first                              changelog_covers is true for 55 and above, false for 54
  *
- * What can go wrong: no memory for the copy of a name. A hole would go unnoticed, so the ring is emptied and `lost`
- * moves up: whoever has not read that far finds out by changes_reach and starts over from a snapshot. */
+ * If a change cannot be stored for lack of memory, watchers would not notice the gap. The ring is therefore cleared and
+ * last_evicted is advanced, which makes them resynchronize from a snapshot. */
 #include "registry/changelog.h"
 
 #include <stdlib.h>
@@ -98,7 +98,7 @@ static const struct change *entry(const struct changes *c, uint32_t i)
 
 const struct change *changes_after(const struct changes *c, uint64_t after)
 {
-    uint32_t low = 0, high = c->n; /* entries below `low` are not above `after`, those from `high` on are */
+    uint32_t low = 0, high = c->n; /* Invariant: revision <= after below `low`, and > after from `high` on. */
 
     if (c->n == 0 || entry(c, c->n - 1)->revision <= after)
         return NULL;
@@ -124,7 +124,7 @@ bool changes_reach(const struct changes *c, uint64_t after)
     return after >= c->lost;
 }
 
-/* ── one of them ── */
+/* ── individual changes ── */
 
 struct change change_present(const struct instance *i, uint64_t wall_us)
 {
@@ -132,7 +132,7 @@ struct change change_present(const struct instance *i, uint64_t wall_us)
                            .wall_us = wall_us,
                            .old_state = STATE_NONE,
                            .new_state = i->state,
-                           .service = (char *)(uintptr_t)i->service->name, /* only read */
+                           .service = (char *)(uintptr_t)i->service->name, /* The string is never modified. */
                            .desc = i->desc};
 }
 

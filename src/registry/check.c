@@ -1,10 +1,7 @@
-/* What one check remembers, and what a result makes of it.
+/* Health check state transitions. The `fall` threshold keeps a single lost packet from removing an instance from DNS,
+ * and `rise` keeps an unstable instance from returning after a single success.
  *
- * The happy path: a probe ends, check_step moves a counter and a bit of history, and now and then says that the status
- * changed. Counting keeps a single lost packet from taking an instance out of DNS (`fall`), and a service that flaps
- * from coming back at its first good answer (`rise`).
- *
- * What can go wrong: a probe's output is foreign bytes; check_output_copy makes text of it before anybody stores it. */
+ * Probe output is untrusted, so check_output_copy sanitizes it before it is stored. */
 #include "registry/check.h"
 
 #include <stdlib.h>
@@ -46,8 +43,7 @@ bool check_step(struct check_state *c, const struct check_spec *spec, enum check
     return true;
 }
 
-/* One character of `text` as it is kept: itself, or '?' for what is no text. Returns the bytes of `text` that it stands
- * for. */
+/* Sets *out and *len to the first character of `text`, or to "?" if it is unprintable. Returns the bytes consumed. */
 static size_t clean_char(const char *text, size_t left, const char **out, size_t *len)
 {
     size_t n = utf8_char_len((const uint8_t *)text, left);

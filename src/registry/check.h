@@ -1,4 +1,4 @@
-/* The memory of one check of one instance, and the step that turns a result into a status. Pure. */
+/* The state of one health check of an instance, and how probe results change its status. Performs no I/O. */
 #ifndef REGISTRY_CHECK_H
 #define REGISTRY_CHECK_H
 
@@ -8,31 +8,33 @@
 #include "base/err.h"
 #include "registry/check_spec.h"
 
-#define CHECK_OUTPUT_MAX 512 /* bytes of the last output kept for LIST, NUL included; cut at a character */
+#define CHECK_OUTPUT_MAX 512 /* Bytes of check output stored for LIST, including the NUL. */
 
-/* The order is the order of badness: the worst check decides. */
+/* Ordered by increasing severity. The worst check determines the health of the instance. */
 enum check_status { CHECK_NONE, CHECK_PASSING, CHECK_WARNING, CHECK_CRITICAL };
 
 struct check_state {
     enum check_status status; /* CHECK_NONE until the first result */
-    uint16_t rise, fall;      /* successes / failures in a row so far */
-    uint64_t since_ms;        /* lease clock: when `status` became what it is */
-    uint64_t silent_ms;       /* of a ttl check, lease clock: when silence makes it critical; UINT64_MAX: it has */
-    uint64_t history;         /* bit 0 the newest result, 1 = success */
-    char *output;             /* owned, the last output or note, NULL if none */
+    uint16_t rise, fall;      /* Current number of consecutive successes and failures. */
+    uint64_t since_ms;        /* Time of the last status change, on the lease clock. */
+    /* Lease clock time at which a TTL check expires without a report; UINT64_MAX once expired, or for other types. */
+    uint64_t silent_ms;
+    uint64_t history; /* Recent results, the newest in bit 0. A set bit is a success. */
+    char *output;     /* Latest probe output or REPORT note, or NULL. Owned. */
 };
 
-/* Feeds one probe result. The first result decides; then `rise` successes in a row (passing or
- * warning) make it that, `fall` failures in a row make it critical. Between passing and warning a result decides at
- * once. `decides_at_once` (a REPORT, a lapsed ttl) skips the counting. Returns true if the status changed. */
+/* Applies a result and returns whether the status changed. A check becomes critical after `fall` consecutive failures,
+ * and recovers after `rise` consecutive passing or warning results. These thresholds do not apply to the first result,
+ * to changes between passing and warning, or with `is_immediate` (a REPORT or an expired TTL check). */
 bool check_step(struct check_state *c, const struct check_spec *spec, enum check_status result, bool decides_at_once,
                 uint64_t now_ms);
 
-/* `text` (any bytes, may be NULL) as it is kept: UTF-8, at most CHECK_OUTPUT_MAX with its NUL, cut at a character;
- * bytes that are no text become '?', blanks and line ends at the end go. *out is the caller's, NULL if nothing is left.
- * ERR_NOMEM. */
+/* Makes a sanitized UTF-8 copy of `text`, which may be NULL. Replaces unprintable bytes with '?', trims trailing white
+ * space, and truncates to CHECK_OUTPUT_MAX at a character boundary. The caller frees *out, which is NULL if the result
+ * is empty. Returns 0 or ERR_NOMEM. */
 int check_output_copy(const char *text, char **out) MUST_CHECK;
 
+/* Returns "none", "passing", "warning" or "critical". */
 const char *check_status_name(enum check_status s);
 
 #endif

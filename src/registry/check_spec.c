@@ -35,7 +35,7 @@ static const struct check_type_row {
 
 static const struct option_row {
     const char *key;
-    size_t offset, size; /* of a member: a string ("" by default), a bool, or an unsigned integer of up to 32 bits */
+    size_t offset, size; /* Locates the check_spec member: a string, a bool or an integer of up to 32 bits. */
     unsigned traits;     /* a type accepts the option if it has all of these */
     enum { VALUE_NUMBER, VALUE_DURATION, VALUE_YES, VALUE_STRING } kind;
     uint32_t min, max, fallback; /* milliseconds for a duration, bytes for a string */
@@ -57,7 +57,7 @@ static bool has_traits(enum check_type type, unsigned traits)
     return (type_rows[type].traits & traits) == traits;
 }
 
-/* A copy behind the strings that are in the room already. */
+/* Copies a string to *storage, advances *storage past it, and returns the copy. */
 static const char *keep(char **room, const char *from, size_t len)
 {
     char *out = memcpy(*room, from, len);
@@ -139,9 +139,9 @@ static int parse_option(char *word, bool seen[N_OPTIONS], char **room, struct ch
     return reject_option(s->type, word, e);
 }
 
-/* ── the first word ── */
+/* ── check type and target ── */
 
-/* `at` stands behind "scheme://". Returns what follows the host, NULL if the host is wrong. */
+/* Parses the host that follows "scheme://". Returns the rest of the URL, or NULL if the host is invalid. */
 static const char *parse_host(const char *at, char **room, struct check_spec *s)
 {
     if (*at == '[') {
@@ -185,7 +185,7 @@ static int parse_url(const char *word, const char *rest, char **room, struct che
         return err_set(e, ERR_LIMIT, "invalid check \"%.64s...\": the path has more than %d bytes", word,
                        CHECK_PATH_MAX - 1);
     if (has_traits(s->type, GRPC) && *at != '\0')
-        at++; /* a service is a name, not a path */
+        at++; /* The slash is not part of the gRPC service name. */
     if (*at != '\0')
         s->path = keep(room, at, strlen(at));
     else if (has_traits(s->type, HTTP))
@@ -224,9 +224,9 @@ static int parse_type(const char *word, char **room, struct check_spec *s, struc
         word);
 }
 
-/* ── the whole ── */
+/* ── complete specs ── */
 
-/* Trims, folds blanks and refuses what is not printable ASCII: a spec goes into logs, URLs and environments. */
+/* Trims and collapses white space. Accepts only printable ASCII, as specs appear in logs, URLs and the environment. */
 static int fold_text(const char *text, char out[CHECK_SPEC_TEXT_MAX], struct err *e)
 {
     size_t len = 0;
@@ -249,7 +249,7 @@ static int fold_text(const char *text, char out[CHECK_SPEC_TEXT_MAX], struct err
                          "invalid check: expected http://..., tcp://..., grpc://..., script:NAME or \"ttl DURATION\"");
 }
 
-/* The second word of a ttl check: the silence that makes it critical. */
+/* Parses the duration of a TTL check: the time without a report after which it becomes critical. */
 static int parse_ttl(const char *word, struct check_spec *s, struct err *e)
 {
     uint64_t ms;

@@ -1,10 +1,10 @@
-/* What the checks of an instance say, and how it gets to them: probe results, reports, silence.
+/* Derives the health of an instance from probe results, REPORT commands and expired TTL checks.
  *
- * The happy path: a result moves the memory of one check; if that makes another state of the whole the state is
- * proposed to the store, and applied when the store has answered, whatever it answered.
+ * A result updates the state of one check. If that changes the state of the instance, the new state is written to the
+ * store and applied when the write completes. A standalone server applies it even if the write fails.
  *
- * What can go wrong: a result comes for an instance that is gone or has other checks by now (its epoch tells; it is
- * dropped). The instance is busy: only the memory moves, and the completion looks at the state again. */
+ * A result is dropped if the instance was removed or its checks were replaced, which the epoch detects. While the
+ * instance has a pending write, only the check is updated; the instance is reevaluated when the write completes. */
 #include "registry/private.h"
 
 #include <ctype.h>
@@ -20,7 +20,7 @@ void check_begin(struct check_state *c, const struct check_spec *spec, uint64_t 
 
 int checks_room(const struct description *d, struct instance_checks **out)
 {
-    /* One where it brings none: the service may have a check by the time it is installed. */
+    /* Allocate at least one slot, because a reload may give the service a default check before the commit. */
     size_t n = d->n_checks > 0 ? d->n_checks : 1;
     *out = calloc(1, sizeof(**out) + n * sizeof((*out)->states[0]));
     return *out != NULL ? 0 : ERR_NOMEM;
@@ -97,7 +97,7 @@ enum instance_state health_state(const struct instance_checks *checks)
 
 enum instance_state entry_health(const struct entry *e, uint64_t now_ms)
 {
-    if (e->pub.owner != NULL) /* who will say what they make of it */
+    if (e->pub.owner != NULL) /* Another node runs the checks and will report the actual state. */
         return e->pub.desc->n_checks > 0 || service_of(e)->check_owner != NULL ? STATE_STARTING : STATE_PASSING;
     enum instance_state state = health_state(e->pub.checks);
     return state != STATE_STARTING && entry_is_held(e, now_ms) ? STATE_HELD : state;
@@ -120,7 +120,7 @@ uint64_t checks_due_ms(const struct entry *e)
     return due;
 }
 
-/* While the guard is on, all may have failed for a reason that is not theirs. */
+/* Removal is postponed during protection mode, because the failures may have a common external cause. */
 uint64_t remove_due_ms(const struct entry *e)
 {
     uint64_t due = UINT64_MAX, guard_ms = service_guard_end_ms(e->pub.service);
@@ -130,7 +130,7 @@ uint64_t remove_due_ms(const struct entry *e)
         if (c->status != CHECK_CRITICAL || remove_ms == 0)
             continue;
         uint64_t end = c->since_ms + remove_ms, least = service_of(e)->registry->resumed_ms + remove_ms / 2;
-        end = end > least ? end : least; /* nobody could report during a pause */
+        end = end > least ? end : least; /* Allow extra time, because REPORT is rejected while the node is paused. */
         due = end < due ? end : due;
     }
     return guard_ms != UINT64_MAX && due < guard_ms ? guard_ms : due;
@@ -142,7 +142,8 @@ static void feed(struct entry *e, size_t i, enum check_status status, bool decid
                  uint64_t now_ms)
 {
     struct check_state *c = &e->pub.checks->states[i];
-    (void)check_step(c, &e->pub.checks->specs[i], status, decides_at_once, now_ms); /* the caller compares states */
+    /* The caller detects changes by comparing the instance's state. */
+    (void)check_step(c, &e->pub.checks->specs[i], status, decides_at_once, now_ms);
     free(c->output);
     c->output = output;
 }
@@ -157,7 +158,7 @@ static struct entry *find_probed(const struct registry *r, const struct event *e
     return e;
 }
 
-/* The op that may be needed is taken first, so that nothing has changed when memory is short. */
+/* Allocates everything first, including an operation that may not be needed, so that ERR_NOMEM changes nothing. */
 int probe_event(struct registry *r, const struct event *ev, uint64_t now_ms, struct effects *out)
 {
     struct entry *e = find_probed(r, ev);
@@ -182,9 +183,9 @@ int probe_event(struct registry *r, const struct event *ev, uint64_t now_ms, str
     return 0;
 }
 
-/* ── REPORT and silence ── */
+/* ── REPORT and TTL check expiry ── */
 
-/* The ttl checks that are silent at `until_ms`; all of them at UINT64_MAX. */
+/* Returns whether check `i` is a TTL check that expires by `until_ms`. UINT64_MAX matches every TTL check. */
 static bool is_silent(const struct entry *e, size_t i, uint64_t until_ms)
 {
     return e->pub.checks->specs[i].type == CHECK_TTL && e->pub.checks->states[i].silent_ms <= until_ms;
@@ -198,7 +199,7 @@ static size_t count_silent(const struct entry *e, uint64_t until_ms)
     return n;
 }
 
-/* One copy of the note for each of n checks, or ERR_NOMEM and none. */
+/* Allocates an array with `n` copies of the note. On ERR_NOMEM, nothing remains allocated. */
 static int copy_notes(const char *note, size_t n, char ***out)
 {
     char **notes = calloc(n, sizeof(*notes));
@@ -216,7 +217,7 @@ static int copy_notes(const char *note, size_t n, char ***out)
     return 0;
 }
 
-/* A status for each of those checks, or ERR_NOMEM and nothing has changed. */
+/* Sets the status of the TTL checks that expire by `until_ms` (UINT64_MAX for all). ERR_NOMEM changes nothing. */
 static int feed_silent(struct entry *e, uint64_t until_ms, enum check_status status, const char *note, uint64_t now_ms)
 {
     char **notes;

@@ -1,10 +1,10 @@
-/* Walks over services and their instances that go on while both come and go.
+/* Cursors that iterate over services and instances while these are added and removed.
  *
- * The happy path: the cursor stands at the nodes that it gave last; the next ones are behind them. Lists only grow at
- * their end, so whoever was there when the walk began comes before all that came later.
+ * A cursor points to the list nodes that it returned last. Lists grow only at the tail, so items that existed at the
+ * start of the iteration come before any that were added later.
  *
- * What can go wrong: a node is taken out of its list. Every cursor is known to the registry and steps back to the one
- * before. Of a service that it steps back from it gives no more instances. */
+ * The registry tracks all cursors. When a node is removed, any cursor on it moves back to the previous node. If the
+ * node was a service, the cursor returns no more instances until it advances to the next service. */
 #include "registry/private.h"
 
 static struct service *service_at(struct list *node)

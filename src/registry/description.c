@@ -1,5 +1,5 @@
-/* Builds the description of an instance from untrusted text: validates the fixed part, allocates one block, and fills
- * in the optional attributes while validating them. The block is immutable afterwards and shared by reference. */
+/* Builds an instance spec from untrusted text: validates the fixed part, allocates one block, and fills in the optional
+ * attributes while validating them. The block is immutable afterwards and shared by reference. */
 #include "registry/description.h"
 
 #include <arpa/inet.h>
@@ -11,18 +11,18 @@
 #include "base/hash.h"
 #include "base/must.h"
 
-/* What every instance has. It is read first, because the id decides the size of the block. */
+/* The mandatory fields of a spec. They are parsed first, because the length of the ID affects the allocation size. */
 struct head {
     struct address address;
-    uint32_t present;   /* as in struct description_extra */
-    size_t value_bytes; /* the size of these values */
+    uint32_t present;   /* Bit mask of the optional single-valued attributes that are set. */
+    size_t value_bytes; /* Total size of those attributes' strings. */
     union {
         struct description d;
-        char room[sizeof(struct description) + INSTANCE_ID_MAX + 1]; /* for the id */
+        char room[sizeof(struct description) + INSTANCE_ID_MAX + 1]; /* Includes space for the longest ID. */
     } fixed;
 };
 
-/* The block while it is being filled: arrays, then strings from `at` on. */
+/* Write positions in a spec block under construction. `at` is the next free byte of the string area. */
 struct fill {
     const struct description_input *in;
     struct description *d;
@@ -31,7 +31,7 @@ struct fill {
     struct named_port *ports;
     struct check_spec *checks;
     struct region_address *region_addresses;
-    struct description_extra *extra; /* NULL: `in` has none */
+    struct description_extra *extra; /* NULL if the input sets none of these attributes. */
     char *at, *end;
 };
 
@@ -75,7 +75,7 @@ static char *put_v4(char *out, const uint8_t v4[4], char between)
     return out;
 }
 
-/* db1.example.com and 5432: "db1-example-com-5432". Of a name too long for that the end is a hash of all of it. */
+/* Derives an ID such as "db1-example-com-5432". A long host name is truncated, and its hash is appended. */
 static void host_id(const char *host, uint16_t port, char *out)
 {
     size_t len = strlen(host);
@@ -88,7 +88,7 @@ static void host_id(const char *host, uint16_t port, char *out)
             *out = '-';
 }
 
-/* The id of an instance that gives none: address and port joined by hyphens, IPv6 as eight groups. */
+/* Generates the default ID by joining the address and port with hyphens. IPv6 is written as eight groups. */
 static void default_id(struct head *h)
 {
     const struct description *d = &h->fixed.d;
@@ -166,7 +166,7 @@ static int parse_head(struct head *h, const struct description_input *in, struct
     return rc == 0 ? parse_id(h, in->id, e) : rc;
 }
 
-/* ── the parts that few have ── */
+/* ── optional attributes ── */
 
 static char *keep(struct fill *f, const char *text)
 {
@@ -177,7 +177,7 @@ static char *keep(struct fill *f, const char *text)
     return out;
 }
 
-/* Printable: no control bytes. Bytes above ASCII may be UTF-8 and pass. */
+/* Returns whether `s` has no ASCII control characters. Non-ASCII bytes are accepted, since they may be UTF-8. */
 static bool is_printable(const char *s)
 {
     for (; *s != '\0'; s++)
@@ -244,8 +244,8 @@ static int fill_meta(struct fill *f, struct err *e)
     return 0;
 }
 
-/* RFC 6335 section 5.1: 1 to 15 letters, digits and single inner hyphens, with at least one letter. Written lower case.
- */
+/* Converts a port name to lower case. Returns false unless it is 1 to 15 letters, digits and single inner hyphens, with
+ * at least one letter (RFC 6335 section 5.1). */
 static bool fold_port_name(const char *in, char out[PORT_NAME_MAX + 1])
 {
     size_t len = strnlen(in, PORT_NAME_MAX + 1);
@@ -376,7 +376,7 @@ static int fill_extra(struct fill *f, struct err *e)
     return rc;
 }
 
-/* ── the block ── */
+/* ── allocation ── */
 
 static int check_limits(const struct description_input *in, const struct description_limits *l, struct err *e)
 {
@@ -400,7 +400,7 @@ static int check_limits(const struct description_input *in, const struct descrip
     return 0;
 }
 
-/* Bytes of all strings, no less than what they will take. */
+/* Returns an upper bound for the size of the spec's strings. */
 static size_t string_bytes(const struct description_input *in, const char *host)
 {
     size_t n = in->n_ports * (PORT_NAME_MAX + 1) + (host != NULL ? strlen(host) + 1 : 0);
@@ -420,7 +420,9 @@ static size_t aligned(size_t size)
     return (size + 7) & ~(size_t)7;
 }
 
-/*     description, id | more | extra | checks | metadata | addresses | tags | ports | strings
+/* Allocates the block for a spec, with this layout:
+ *
+ *     spec, id | more | extra | checks | metadata | addresses | tags | ports | strings
  *
  * Alignment decreases, so there is no padding. If `more` would be empty, the block ends with the ID. */
 static int fill_begin(struct fill *f, const struct head *h, const struct description_input *in)
@@ -512,9 +514,9 @@ void description_unref(struct description *d)
         free(d);
 }
 
-/* ── reading ── */
+/* ── accessors ── */
 
-/* NULL: it has none of this family. */
+/* Formats the addresses as "v4,v6". Either may be NULL and is then omitted. */
 static char *address_text(const uint8_t *v4, const uint8_t *v6, char out[ADDRESS_TEXT_MAX])
 {
     char *end = v4 != NULL ? put_v4(out, v4, '.') : out;

@@ -1,5 +1,5 @@
-/* What an instance says of itself: one immutable, reference-counted block that the registry, the health checks, the
- * published answers and the watchers share. Not thread-safe: the control thread alone touches it. */
+/* An instance spec holds the data that an instance registered with. It is one immutable, reference-counted block,
+ * shared by the registry, health checks, the publisher and watchers. Control thread only. */
 #ifndef REGISTRY_DESCRIPTION_H
 #define REGISTRY_DESCRIPTION_H
 
@@ -12,16 +12,17 @@
 #include "registry/attribute.h"
 #include "registry/check_spec.h"
 
-#define SERVICE_NAME_MAX 62 /* with a '_' before it, as in _web._tcp, it is a label still */
+#define SERVICE_NAME_MAX 62 /* Leaves space in the DNS label for a leading '_', as in _web._tcp. */
 #define INSTANCE_ID_MAX  63
-/* tags that are DNS labels have at most 63 bytes (tag_is_label); others only travel in APIs */
+/* Only tags that are valid DNS labels (tag_is_label) can be queried in DNS. Other tags appear only in the APIs. */
 #define TAG_MAX       255
-#define META_PAIR_MAX 255 /* key, '=' and value together: one DNS character-string */
-/* in a cluster: it is there as long as this key of others is (etcdsync/import.h) */
+#define META_PAIR_MAX 255 /* "key=value" must fit in one DNS character-string. */
+/* In a cluster, this metadata names the external etcd key that an instance was imported from. The instance exists as
+ * long as that key does (etcdsync/import.h). */
 #define META_ETCD_KEY        "etcd-key"
 #define PORT_NAME_MAX        15 /* RFC 6335 section 5.1 */
 #define REGION_NAME_MAX      63
-#define REGION_ADDRESSES_MAX 16 /* an instance behind that many translations of addresses has other problems */
+#define REGION_ADDRESSES_MAX 16 /* Maximum number of region-specific (NAT) addresses per instance. */
 
 struct meta {
     const char *key, *value;
@@ -33,21 +34,21 @@ struct named_port {
     bool is_udp;
 };
 
-/* Where the clients of a region reach an instance whose own address means nothing to them: behind NAT. */
+/* The address that clients in one region use for an instance behind NAT, whose own address they cannot reach. */
 struct region_address {
-    const char *region; /* folded */
+    const char *region; /* Normalized by label_fold. */
     bool has_v4, has_v6;
     uint8_t v4[4], v6[16];
 };
 
-/* What most instances do not have: there are a million of them, and an address, a port and an id are all that they
- * say. */
+/* The optional part of a spec. It is separate to save memory, because most instances have only an IPv4 address, a port
+ * and an ID. */
 struct description_more {
     union {
         uint8_t v6[16];
-        const char *host; /* has_host; as given. Resolved: registry_addresses */
+        const char *host; /* Host name, if has_host is set. registry_addresses returns its addresses. */
     };
-    const char *const *tags; /* as shown, no two equal when folded */
+    const char *const *tags; /* In their original spelling, and unique after label_fold. */
     const struct meta *meta;
     const struct named_port *ports;
     const struct check_spec *checks;
@@ -63,23 +64,23 @@ struct description_extra {
 
 struct description {
     uint32_t refs;
-    uint32_t lease_ms;                   /* 0: permanent */
-    const struct description_more *more; /* part of the block; NULL: neither IPv6 nor host, and all of n_* are 0 */
-    uint16_t port, weight, priority;     /* port 0: none */
-    bool has_v4 : 1, has_v6 : 1, has_host : 1; /* the last one, or any of the others */
+    uint32_t lease_ms;                         /* Lease duration, or 0 for a permanent instance. */
+    const struct description_more *more;       /* Optional attributes in the same block, or NULL if there are none. */
+    uint16_t port, weight, priority;           /* A port of 0 means that the instance has none. */
+    bool has_v4 : 1, has_v6 : 1, has_host : 1; /* Either a host name or at least one IP address is set. */
     bool has_extra : 1;
     uint8_t v4[4];
     uint16_t n_tags, n_meta, n_ports, n_checks;
-    char id[]; /* as shown; letters, digits, hyphens */
+    char id[]; /* Instance ID in its original case: letters, digits and hyphens. */
 };
 
-/* The unchecked parts, as a parser of any protocol found them. Pointers are the caller's and only read. */
+/* Unvalidated input from any protocol parser. The caller owns the strings, which are not modified. */
 struct port_input {
     const char *name, *number;
 };
 
 struct region_input {
-    const char *region, *address; /* as `address` below, but no name of a host */
+    const char *region, *address; /* An IPv4 address, an IPv6 address or both, but not a host name. */
 };
 
 #define DESCRIPTION_INPUT_MEMBER(keyword, name, ...) const char *name;
@@ -88,66 +89,67 @@ struct description_input {
     /* The single values as text (id, weight, region, ...), or NULL for the default. The default ID is derived from the
      * address and the port. description_new ignores `ttl` and `session`. */
     REGISTER_OPTIONS(DESCRIPTION_INPUT_MEMBER, ATTRIBUTE_SKIP)
-    const char *address; /* "10.0.0.5", "2001:db8::1", "v4,v6", or the name of a host */
+    const char *address; /* "10.0.0.5", "2001:db8::1", both separated by a comma, or a host name. */
     const char *port;    /* decimal text, 0..65535; 0 means none or unknown */
-    uint32_t lease_ms;   /* 0: permanent; the caller applied default and bounds */
+    uint32_t lease_ms;   /* 0 for permanent. The caller has already applied the default and the limits. */
     const char *const *tags;
     size_t n_tags;
     const struct meta *meta;
     size_t n_meta;
     const struct port_input *ports; /* number may end in "/udp" or "/tcp" */
     size_t n_ports;
-    const char *const *checks; /* specs as text */
+    const char *const *checks; /* Unparsed health check specs. */
     size_t n_checks;
     const struct region_input *region_addresses;
     size_t n_region_addresses; /* at most REGION_ADDRESSES_MAX */
 };
 
-/* Options of the registry that bound a description; 0 is not "no limit". */
+/* Configured size limits for an instance spec. A limit of 0 allows no items; it does not mean unlimited. */
 struct description_limits {
-    uint16_t tags, meta, ports, checks; /* how many of each */
-    uint32_t meta_bytes;                /* all pairs together */
+    uint16_t tags, meta, ports, checks; /* Maximum number of items of each kind. */
+    uint32_t meta_bytes;                /* Maximum total size of all metadata pairs. */
 };
 
-/* Validates and builds; the result has one reference. ERR_BADARG, ERR_LIMIT (text says which argument and what would
- * be right), ERR_NOMEM. */
+/* Validates `in` and builds a spec. The caller owns its one reference. Returns 0, ERR_BADARG, ERR_LIMIT or
+ * ERR_NOMEM. */
 int description_new(const struct description_input *in, const struct description_limits *limits,
                     struct description **out, struct err *e) MUST_CHECK;
+/* Adds a reference and returns `d`. */
 struct description *description_ref(struct description *d);
-void description_unref(struct description *d); /* NULL is allowed */
-/* True when every field of the two is the same; order of tags, metadata and ports counts. */
+void description_unref(struct description *d); /* Frees the spec with its last reference. Accepts NULL. */
+/* Compare all fields, with or without the lease duration. The order of tags, metadata and ports is significant. */
 bool description_is_same(const struct description *a, const struct description *b);
 bool description_is_same_but_lease(const struct description *a, const struct description *b);
-bool description_is_imported(const struct description *d); /* it has the metadata META_ETCD_KEY */
+bool description_is_imported(const struct description *d); /* True if the metadata includes META_ETCD_KEY. */
 /* Returns the metadata value for `key`, which `d` owns, or NULL if there is none. */
 const char *description_meta(const struct description *d, const char *key);
-bool description_is_same_place(const struct description *a, const struct description *b); /* addresses or host, port */
-/* Never returns NULL: without has_extra, all members are 0. */
+/* Compares only the addresses or host name, and the port. */
+bool description_is_same_place(const struct description *a, const struct description *b);
+/* Returns the rarely used attributes, or an all-zero struct if the spec has none. */
 const struct description_extra *description_extra(const struct description *d);
-/* "10.0.0.5", "2001:db8::1", "10.0.0.5,2001:db8::1" or "db1.example.com" */
+/* These format an address as "10.0.0.5", "2001:db8::1", "10.0.0.5,2001:db8::1" or "db1.example.com", and return
+ * `out`. */
 #define ADDRESS_TEXT_MAX (HOST_NAME_LEN_MAX + 1)
 char *description_address(const struct description *d, char out[ADDRESS_TEXT_MAX]);
 char *region_address_text(const struct region_address *a, char out[ADDRESS_TEXT_MAX]);
-/* One address to connect to, of IPv4 if there is one. `resolved`: what its host stands for; NULL: it has none, or that
- * is not known, and then it is the name. Returns out. */
+/* Formats a single address to connect to, preferring IPv4. `resolved` holds the addresses of the instance's host name;
+ * if it is NULL, the spec's own address or host name is used. Returns `out`. */
 char *description_target(const struct description *d, const struct host_addresses *resolved,
                          char out[ADDRESS_TEXT_MAX]);
 
-/* Writes up to five digits without a NUL, and returns their end. printf would cost a quarter of a registration. */
+/* Writes `n` in decimal without a NUL and returns the end. printf would take a quarter of a registration's CPU time. */
 char *decimal_put(char *out, uint16_t n);
 
-/* A label for comparison: case folded and '_' as '-'. `out` has room for strlen(in) + 1. Returns out. */
+/* Normalizes (folds) a label to lower case, with '_' as '-'. `out` needs strlen(in) + 1 bytes. Returns `out`. */
 char *label_fold(const char *in, char *out);
-/* ERR_BADARG unless `name` has 1 to SERVICE_NAME_MAX letters, digits, '-' and '_', and neither of these at its ends. */
+/* Returns ERR_BADARG unless `name` is 1 to SERVICE_NAME_MAX letters and digits, with '-' and '_' allowed inside. */
 int service_name_check(const char *name, struct err *e) MUST_CHECK;
-/* ERR_BADARG unless `id` is a letters-digits-hyphen label. (`_` in an id given by a client is accepted and equals '-':
- * it is shown as '-'.) */
+/* Returns ERR_BADARG unless `id` is a label of letters, digits and hyphens. '_' is accepted and later stored as '-'. */
 int instance_id_check(const char *id, struct err *e) MUST_CHECK;
-/* ERR_BADARG unless `name` is that of a region: letters, digits, '-', '_' and '.', beginning and ending with letter or
- * digit, as clouds name theirs. Two are the same when label_fold makes them equal. */
+/* Returns ERR_BADARG unless `name` consists of letters and digits, with '-', '_' and '.' allowed inside, as in cloud
+ * region names. Region names are compared after label_fold. */
 int region_name_check(const char *name, struct err *e) MUST_CHECK;
-/* True if the tag can be a DNS label of ours: letters, digits, '-' and '_', beginning and ending with letter or
- * digit. */
+/* Returns whether a tag is usable as a DNS label: up to 63 letters and digits, with '-' and '_' allowed inside. */
 bool tag_is_label(const char *tag);
 
 #endif

@@ -40,7 +40,7 @@ void description_text_write(const struct description *d, struct buf *out)
     }
 }
 
-/* ── reading ── */
+/* ── parsing ── */
 
 static int reserve(struct description_text *t, const char *text)
 {
@@ -72,7 +72,7 @@ void description_text_fini(struct description_text *t)
     *t = (struct description_text){0};
 }
 
-/* In place. False if a backslash stands before anything else than what it is written before. */
+/* Decodes the escapes `\\` and `\n` in place. Returns false for any other escape. */
 static bool unescape(char *s)
 {
     char *to = s;

@@ -1,5 +1,6 @@
-/* The vector of effects. Room is reserved before a step changes anything, so that appending cannot fail half-way. Texts
- * lie beside the vector, in blocks that never move: few effects have one, and a vector may be of a hundred thousand. */
+/* The vector of effects that a registry step returns. A step reserves space before it changes any state, so appending
+ * cannot fail. Error messages are stored in separate blocks that never move, because few effects have one and the
+ * vector may hold 100,000 items. */
 #include "registry/private.h"
 
 #include <stdarg.h>
@@ -9,7 +10,7 @@
 #include "base/must.h"
 
 #define EFFECTS_MIN 16
-#define TEXTS_MIN   4096 /* bytes of a block of texts */
+#define TEXTS_MIN   4096 /* Minimum size in bytes of a block of error messages. */
 
 struct effect_texts {
     struct effect_texts *next;
@@ -76,7 +77,7 @@ int effects_reserve(struct effects *x, size_t more, size_t replies)
     return 0;
 }
 
-/* The item is not cleared: it is big and each kind sets all of its fields. */
+/* The new item is not zeroed, because it is large and the caller sets every field of its effect type. */
 struct effect *effects_add(struct effects *x, enum effect_type type)
 {
     must(x->n < x->cap);

@@ -1,16 +1,17 @@
-/* Flap damping: an instance whose checks take it in and out of the answers too often is held, out of them, for a while.
+/* Flap suppression: an instance whose health changes too often is temporarily excluded from DNS responses.
  *
- * Each change between served and critical that the checks bring fills a bucket by one; it leaks flap_changes in each
- * flap_window, and a change that makes it hold more than flap_changes begins a hold instead. While it lasts the checks
- * go on and nothing is counted; when it ends the state is what they say then. The first hold takes flap_hold, each
- * further one twice as long, flap_hold_max at most; for each flap_window without a hold one doubling is forgotten.
+ * Each transition between served and critical adds one to a leaky bucket, which drains by flap_changes per flap_window.
+ * A transition that takes the bucket above flap_changes starts a suppression instead. Checks keep running during it,
+ * but transitions are not counted; afterwards the checks determine the state again. The first suppression lasts
+ * flap_hold, and each further one twice as long, up to flap_hold_max. Each flap_window without a suppression undoes one
+ * doubling.
  *
- * The bucket is one time, that at which it will be empty, in the memory of the checks: who has none cannot flap. A
- * registration with other checks keeps it, else registering again would be a way out; a removed instance forgets. A
- * reload that switches damping off frees those who are held with their next result. */
+ * The bucket is stored with the check state, as the time at which it will be empty, so an instance without checks
+ * cannot flap. It survives re-registration, which would otherwise bypass suppression, but not removal. If a reload
+ * disables the feature, a suppressed instance is released at its next check result. */
 #include "registry/private.h"
 
-#define HOLDS_MAX 31 /* doublings */
+#define HOLDS_MAX 31 /* Maximum number of times that the suppression duration is doubled. */
 
 bool entry_is_held(const struct entry *e, uint64_t now_ms)
 {
@@ -24,7 +25,7 @@ static bool is_flap(enum instance_state from, enum instance_state to)
            (from == STATE_CRITICAL && instance_state_is_served(to));
 }
 
-/* One more change. Is it one too many? */
+/* Adds one transition to the leaky bucket and returns whether the bucket overflows. */
 static bool overflows(struct instance_checks *c, const struct registry_options *o, uint64_t now_ms)
 {
     uint64_t each_ms = o->flap_window_ms / o->flap_changes, full_ms = now_ms + o->flap_window_ms;
@@ -46,7 +47,7 @@ enum instance_state flap_next_state(struct registry *r, struct entry *e, uint64_
 {
     const struct registry_options *o = &r->options;
     enum instance_state next = entry_wanted_state(e, now_ms);
-    bool is_again = o->is_shared && e->retry_ms != 0; /* the store did not take it, and it was counted */
+    bool is_again = o->is_shared && e->retry_ms != 0; /* A retry of a failed write was already counted. */
     if (is_again || o->flap_changes == 0 || instance_n_checks(&e->pub) == 0 || !is_flap(e->pub.state, next) ||
         !overflows(e->pub.checks, o, now_ms))
         return next;

@@ -1,20 +1,19 @@
-/* The mass-failure guard of a service: when too many of its instances fail at once it is likelier that we, or the
- * network between, are wrong than that they all are dead, so all of them are served for a while.
+/* Protection mode. When many instances of a service fail at once, a fault in this server or the network is the more
+ * likely cause, so the failed instances are still served for a limited time.
  *
- * What counts are the instances that are served and those that failed: that were served before, and whose checks then
- * failed (critical, held) or whose lease ended (lost; with a guard it is not removed at once). Who leaves on purpose,
- * drains, or never passed a check does not count, and is not served by a guard either.
+ * An instance counts as failed if it was served and is now critical, suppressed or lost (its lease has expired).
+ * Instances that deregistered, are draining or never passed a check are neither counted nor served.
  *
- *     share = served / (served + failed)
- *     off ──a failure takes it below the threshold──► on ──it is no longer below, or the time is over──► off
+ *     ratio = served / (served + failed)
+ *     off ──a failure takes the ratio below the threshold──► on ──the ratio recovers, or time runs out──► off
  *
- * A failure alone makes it begin: a deregistration that leaves too many failed ones behind does not. It is on for
- * protect_time in all until the service was well for as long, so that one that fails again and again is not guarded for
- * ever. A lost instance is kept for protect_time after its own lease, guard or not, because those that are lost first
- * are lost before the guard begins.
+ * A failure can start protection, but a deregistration that lowers the ratio cannot. protect_time is a total budget
+ * that resets once the service has been healthy for the same duration, so repeated failures cannot extend protection
+ * forever. If a threshold is set, a lost instance is retained for protect_time even while protection is off, because
+ * the first leases expire before a mass failure is detected.
  *
- * All is counted where a state changes, O(1) for each; publishers follow `is_guarded` and `is_failed`. Nothing can go
- * wrong but memory for the block, which is taken with the service or by the reload that sets the threshold. */
+ * Counters are updated in O(1) at each state change, and the publisher reads `is_protected` and `is_failed`. The only
+ * allocation happens when the service is created or a reload sets the threshold. */
 #include "registry/private.h"
 
 #include <stdlib.h>
@@ -105,7 +104,7 @@ void guard_configured(struct registry *r, struct service_entry *s, bool may_begi
         wheel_arm(&r->guards, &s->guard->timer, service_guard_end_ms(&s->pub));
     if (s->pub.policy.protect_threshold > 0)
         return;
-    free(s->guard); /* it is off: no share is below 0 */
+    free(s->guard); /* With a threshold of 0, protection has already ended above. */
     s->guard = NULL;
 }
 

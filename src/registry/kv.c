@@ -1,4 +1,4 @@
-/* A map to find them, a list for their order. What can go wrong: no memory for a value; all else needs none. */
+/* Entries are in a hash map for lookup and in a list for ordering. After initialization, only kv_set can fail. */
 #include "registry/kv.h"
 
 #include <stdlib.h>
@@ -8,7 +8,7 @@
 
 static uint64_t hash_of(const char *key)
 {
-    return hash_bytes(key, strlen(key), 0); /* this program makes the keys */
+    return hash_bytes(key, strlen(key), 0); /* The server generates the keys, so a fixed seed is safe. */
 }
 
 int kept_init(struct kept *k)

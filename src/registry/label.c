@@ -1,6 +1,5 @@
-/* Names that people give: services, instance ids, tags, regions. One folding for all of them, so that `user_service`
- * and `User-Service` meet, and one place that says what a good name is. Everything here reads bytes from the network.
- */
+/* Validates and normalizes service names, instance IDs, tags and region names. All use the same normalization, under
+ * which `user_service` equals `User-Service`. The input is untrusted. */
 #include "registry/description.h"
 
 #include <string.h>
@@ -21,7 +20,7 @@ char *label_fold(const char *in, char *out)
     return out;
 }
 
-/* Letters, digits and those of `inner`, beginning and ending with a letter or digit, 1 to `max` bytes. */
+/* Returns whether `s` is 1 to `max` letters and digits. Characters from `inner` are allowed except at the ends. */
 static bool is_name(const char *s, size_t max, const char *inner)
 {
     size_t len = strnlen(s, max + 1);

@@ -1,20 +1,18 @@
-/* Leases: renewing them, and the timer of each entry.
+/* Lease renewal and the per-entry timer.
  *
- * The happy path: RENEW finds the instance and moves its deadline; neither the store nor the wheel nor the heap is
- * touched. When the entry's timer fires it looks whether something is due; mostly it is not, and the timer is set to
- * the deadline of then.
+ * RENEW normally only moves the deadline, without touching the store, the timing wheel or the allocator. When the timer
+ * fires, it usually finds that the deadline has moved and is simply rearmed. A lease can still be renewed after its
+ * deadline if the expiry has not been processed yet.
  *
- * What can go wrong: the instance is not registered yet, is being deleted or is lost: then the renewal waits its turn
- * behind the op on its way. A renewal of a lost instance puts its description again, because a delete whose outcome
- * nobody knows may still be under way. A lease whose end has passed but has not been worked off yet may still be
- * renewed. */
+ * If the instance's registration or removal is pending, the renewal is queued behind that operation. Renewing a lost
+ * instance writes its spec again, because a delete with an unknown outcome may still be in flight. */
 #include "registry/private.h"
 
 #include "base/clock.h"
 
-#define DRIFT_PARTS 1000 /* clocks of two nodes drift apart by less than one part of these */
+#define DRIFT_PARTS 1000 /* The clock rates of two nodes are assumed to differ by less than 1/1000. */
 
-/* ── renewing ── */
+/* ── renewal ── */
 
 uint64_t lease_slack(const struct registry *r, const struct entry *e)
 {
@@ -33,7 +31,7 @@ void lease_renew(struct registry *r, struct entry *e, bool is_cut, uint64_t now_
 {
     uint64_t old = e->pub.deadline_ms;
     if (tie_is_closed(e->tie))
-        entry_untie(r, e); /* it was still to be cut */
+        entry_untie(r, e); /* The renewal came after the session closed, so do not shorten it. */
     e->pub.deadline_ms = lease_end(r, e, is_cut, now_ms);
     lease_changed(out, e, old);
     if (e->pub.deadline_ms < old)
@@ -46,14 +44,14 @@ static void reply_renewed(struct registry *r, uint64_t request, const struct ent
     reply_ok(r, out, request)->u.reply.lease_ms = e->pub.desc->lease_ms;
 }
 
-/* Is it on its way to be removed, or to be lost? */
+/* Returns whether a pending write will remove the instance or mark it as lost. */
 static bool is_leaving(const struct entry *e)
 {
     const struct op *op = e->busy;
     return op != NULL && (op->kind == STORE_DELETE || (op->kind == STORE_STATE && op->state == STATE_LOST));
 }
 
-/* Always, but in a shared registry. */
+/* Returns whether this node can renew the lease without consulting the cluster. Always true in standalone mode. */
 static bool is_kept_here(const struct registry *r, const struct entry *e)
 {
     return e->pub.owner == NULL && !e->is_undecided && !r->is_paused;
@@ -97,7 +95,7 @@ int renew_start(struct registry *r, struct op *op, uint64_t now_ms, struct effec
         reply_error(r, out, op->request, ERR_NOLEASE, "no instance \"%s\" of service \"%s\"; register again", e->folded,
                     e->pub.service->name);
     } else if (e->pub.state == STATE_LOST && placement_refuses(r, op, out)) {
-        /* it comes back as the file has it */
+        /* The request was rejected. The instance will be restored from its service file. */
     } else if (e->pub.state == STATE_LOST) {
         return put_again(r, op, now_ms, out);
     } else {
@@ -108,7 +106,7 @@ int renew_start(struct registry *r, struct op *op, uint64_t now_ms, struct effec
     return 0;
 }
 
-/* ── the timer of an entry ── */
+/* ── entry timers ── */
 
 static uint64_t later(uint64_t a, uint64_t b)
 {
@@ -120,11 +118,12 @@ static uint64_t due_ms(const struct entry *e, uint64_t now_ms)
     if (e->is_place_due && e->retry_ms <= now_ms)
         return now_ms;
     if (!entry_is_registered(e)) {
-        uint64_t end = later(e->pub.deadline_ms, now_ms); /* of its hold */
+        uint64_t end = later(e->pub.deadline_ms, now_ms); /* End of the re-registration block. */
         return e->is_place_due ? clock_earlier(e->retry_ms, end) : end;
     }
     if (entry_wanted_state(e, now_ms) != e->pub.state)
-        return clock_earlier(now_ms, e->pub.deadline_ms); /* a cut may come after it: the wheel is not to add a tick */
+        /* A shortened lease may already have expired. Use the past deadline so that the timing wheel adds no delay. */
+        return clock_earlier(now_ms, e->pub.deadline_ms);
     uint64_t end = instance_state_end_ms(&e->pub);
     end = e->pub.state == STATE_LOST ? later(end, e->retry_ms) : clock_earlier(end, e->pub.deadline_ms);
     uint64_t other = later(e->is_unsaved || e->is_place_due ? 0 : remove_due_ms(e), e->retry_ms);
@@ -140,10 +139,10 @@ uint64_t entry_due_ms(const struct entry *e, uint64_t now_ms)
         return due;
     if (due <= now_ms && entry_is_remembered(e))
         return UINT64_MAX;
-    return later(due, e->retry_ms); /* what the store did not take has not happened, and is still wanted */
+    return later(due, e->retry_ms); /* In a cluster, a failed write has no effect and is retried at retry_ms. */
 }
 
-/* An armed timer is only ever moved to an earlier time: to a later one it moves by itself when it fires. */
+/* An armed timer is only moved to an earlier time. For a later deadline, it is rearmed when it fires. */
 void entry_arm(struct registry *r, struct entry *e, uint64_t now_ms)
 {
     uint64_t due = entry_due_ms(e, now_ms);
@@ -153,8 +152,8 @@ void entry_arm(struct registry *r, struct entry *e, uint64_t now_ms)
         wheel_arm(&r->wheel, &e->timer, due);
 }
 
-/* Works off timers, at most expiry_slice of them less the guards that end and the cuts of closed sessions, which get up
- * to half. An entry for which memory is short is left due and ends the step. */
+/* Processes at most expiry_slice timers. Protection timeouts and the leases of closed sessions get up to half of this
+ * budget. If memory runs out, the current entry stays due and the step ends. */
 int time_event(struct registry *r, uint64_t now_ms, struct effects *out)
 {
     if (r->is_paused)
@@ -175,7 +174,7 @@ int time_event(struct registry *r, uint64_t now_ms, struct effects *out)
         if (entry_settle(r, e, NULL, now_ms, out) != 0)
             return n > 0 ? 0 : ERR_NOMEM;
         if (r->dead_desc != NULL)
-            return 0; /* a placement; the next one is for the next step */
+            return 0; /* A static instance changed, and a step can release only one spec. */
     }
     return 0;
 }

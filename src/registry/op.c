@@ -1,13 +1,12 @@
-/* The life of a write: submitted, queued behind an earlier write for the same instance or sent to the store, committed,
- * applied, replied.
+/* The life cycle of a write operation.
  *
- * The happy path: op_submit starts the op, which validates and appends EFFECT_PERSIST; the store tells that it is done
- * by EVENT_STORE, op_over applies it and settles the entry: requests that waited are started, then
- * whatever the entry wants by itself (another state, its removal) is proposed, and its timer is set.
+ * op_submit queues the operation if the instance already has a pending write. Otherwise it validates the operation and
+ * appends EFFECT_PERSIST. When EVENT_STORE reports the result, op_complete applies it and reconciles the entry: it
+ * starts queued requests, then any state change or removal that is due, and rearms the timer.
  *
- * What can go wrong: the store refuses (the request is told and nothing has changed; what cannot be refused is applied
- * and tried again). Memory is short: op_submit and op_over then change nothing and can be called again; a request
- * that waited and cannot be started is answered ERR_NOMEM; what an entry wants by itself waits for its timer. */
+ * If the store fails, the client gets an error and nothing changes. In standalone mode, expiry and health changes are
+ * applied regardless, and their write is retried. If memory runs out, op_submit and op_complete change nothing and can
+ * be called again, a queued request fails with ERR_NOMEM, and internal changes are retried by the timer. */
 #include "registry/private.h"
 
 #include <stdlib.h>
@@ -41,7 +40,7 @@ int op_new(enum op_cause cause, struct entry *e, uint64_t request, struct op **o
     return 0;
 }
 
-/* Gives back what it holds and keeps the memory, and those that wait with it. */
+/* Releases the resources of an operation so that it can be reused. Its queue of waiting operations is preserved. */
 static void op_clear(struct registry *r, struct op *op)
 {
     put_recall(r, op);
@@ -77,7 +76,7 @@ static uint64_t ticket_hash(const struct registry *r, uint64_t ticket)
     return hash_mix(ticket ^ r->key, UINT64_C(0x9e3779b97f4a7c15));
 }
 
-/* What nobody can refuse: the end of a lease, and what checks say. */
+/* Returns whether the change applies even if a standalone store fails: a lease expiry or a health change. */
 static bool is_wish(enum op_cause cause)
 {
     return cause == OP_REPORT || cause == OP_EXPIRE || cause == OP_REMOVE || cause == OP_STATE;
@@ -93,7 +92,7 @@ struct effect *op_send(struct registry *r, struct op *op, enum store_op_kind kin
     return at;
 }
 
-/* What others need to know of the write, and what it rests on. */
+/* Fills in the cluster fields of a write: the data that other nodes need, and the compare-and-swap revision. */
 static void add_shared(const struct op *op, struct store_op *to)
 {
     const struct instance *i = &op->entry->pub;
@@ -187,7 +186,7 @@ int op_over(struct registry *r, const struct store_news *news, uint64_t now_ms, 
     struct map_node *n = map_first(&r->ops, ticket_hash(r, news->ticket));
     while (n != NULL && CONTAINER_OF(n, struct op, node)->ticket != news->ticket)
         n = map_next(n);
-    must(n != NULL || r->options.is_shared); /* a store ends each op once, but for one that was overtaken */
+    must(n != NULL || r->options.is_shared); /* In a cluster, a conflict may have cancelled the operation. */
     if (n == NULL)
         return 0;
     struct op *op = CONTAINER_OF(n, struct op, node);
@@ -206,7 +205,7 @@ int op_over(struct registry *r, const struct store_news *news, uint64_t now_ms, 
 
 void revision_grow(struct registry *r, uint64_t from_store)
 {
-    if (r->options.is_shared) /* it has grown with the news: shared_revision */
+    if (r->options.is_shared) /* In a cluster, replica_advance_revision has already done this. */
         return;
     r->revision = from_store > r->revision ? from_store : r->revision + 1;
 }
@@ -232,9 +231,9 @@ struct effect *change_add(struct registry *r, struct effects *out, struct entry 
     return at;
 }
 
-/* ── settling ── */
+/* ── reconciliation ── */
 
-/* Starts those that waited with an op that is over, up to the first that goes on its way: the others wait with that. */
+/* Starts the operations queued behind `completed`. Once one is sent to the store, the rest are queued behind it. */
 static void start_waiting(struct registry *r, struct entry *e, struct op *over, uint64_t now_ms, struct effects *out)
 {
     while (e->busy == NULL && over->n_waiting > 0) {
@@ -273,7 +272,7 @@ void op_again(struct registry *r, struct op *op, uint64_t now_ms, struct effects
     entry_settle(r, e, NULL, now_ms, out);
 }
 
-/* What a registered entry wants by itself. */
+/* Returns whether an expiry, removal or state change is due for a registered entry, and sets *cause accordingly. */
 static bool has_wish(const struct entry *e, uint64_t now_ms, enum op_cause *cause)
 {
     bool may_retry = e->retry_ms <= now_ms;

@@ -1,11 +1,9 @@
-/* What the configuration says about services: how they are answered, the check of those that bring none, and which
- * names static records of the zones keep for themselves.
+/* Applies the configuration to services: their response options, their default health check, and the names that zone
+ * file records reserve.
  *
- * The happy path: all that a reload needs is allocated into a plan first, then the plan is carried out and every
- * service that it touches is told of by CHANGE_POLICY.
- *
- * What can go wrong: memory; then the plan is thrown away and nothing has changed. A check that comes with a reload to
- * a running instance starts from the state that the instance has, so that a reload takes nobody out of DNS. */
+ * A reload first allocates everything that it needs into a plan. If memory runs out, the plan is discarded and nothing
+ * changes. Otherwise the plan is applied, with a CHANGE_POLICY for each affected service. A new check inherits the
+ * current health of each instance, so a reload does not remove instances from DNS. */
 #include "registry/private.h"
 
 #include <stdlib.h>
@@ -13,7 +11,7 @@
 
 #include "base/must.h"
 
-/* ── the service's own check, in a block that can be referenced ── */
+/* ── a service's default check, stored in a reference-counted block ── */
 
 int check_block_new(const struct check_spec *spec, struct description **out)
 {
@@ -23,7 +21,7 @@ int check_block_new(const struct check_spec *spec, struct description **out)
     struct description_more *more = (struct description_more *)(void *)(d + 1);
     struct check_spec *copy = (struct check_spec *)(void *)(more + 1);
     int rc = check_spec_parse(spec->text, (char *)(copy + 1), copy, NULL);
-    must(rc == 0); /* its own text */
+    must(rc == 0); /* The text of a parsed check is always valid. */
     more->checks = copy;
     d->more = more;
     d->refs = 1;
@@ -51,17 +49,17 @@ static bool is_same_policy(const struct service_policy *a, const struct service_
            memcmp(a->failover, b->failover, sizeof(a->failover)) == 0;
 }
 
-/* ── the plan of a reload ── */
+/* ── planning a reload ── */
 
-/* What becomes of one service. */
+/* The planned changes to one service. */
 struct policy_plan {
     struct service_entry *service;
-    struct service_policy policy; /* .check is not used */
+    struct service_policy policy; /* policy.check is ignored; `check` below is used instead. */
     bool is_configured, is_new, is_check_new;
-    struct description *check;       /* when is_check_new: a reference, NULL for none */
-    struct instance_checks **states; /* when is_check_new: one for each instance that brings none of its own */
+    struct description *check;       /* If is_check_new, a reference to the new default check, or NULL. */
+    struct instance_checks **states; /* If is_check_new, state for each instance that uses the default check. */
     size_t n_states;
-    struct guard *guard; /* for a service that gets its first threshold; NULL otherwise */
+    struct guard *guard; /* Allocated if the reload enables protection mode, otherwise NULL. */
 };
 
 struct reload {
@@ -70,7 +68,7 @@ struct reload {
     struct description *default_check;
 };
 
-/* The sections by folded name: a reload asks for the one of each service. */
+/* An element of the index of [service NAME] sections, which is sorted by normalized name for binary search. */
 struct section_ref {
     char folded[FOLDED_MAX];
     const struct service_section *section;
@@ -94,7 +92,7 @@ static int sort_sections(const struct service_section *sections, size_t n, struc
     if (refs == NULL)
         return ERR_NOMEM;
     for (size_t i = 0; i < n; i++) {
-        (void)fold_name(sections[i].name, refs[i].folded); /* a name that is too long is found to be wrong later */
+        (void)fold_name(sections[i].name, refs[i].folded); /* An overlong name is rejected later. */
         refs[i].section = &sections[i];
     }
     qsort(refs, n, sizeof(*refs), by_name);
@@ -107,7 +105,7 @@ static bool uses_service_check(const struct entry *e)
     return entry_is_registered(e) && e->pub.desc->n_checks == 0 && e->pub.owner == NULL;
 }
 
-/* Memory of the new check for each instance that will have it. */
+/* Allocates check state for each instance that will use the service's new default check. */
 static int plan_states(struct policy_plan *p)
 {
     size_t n = p->service->pub.n_registered;
@@ -188,9 +186,9 @@ static int plan_make(struct registry *r, const struct service_policy *defaults, 
     return rc;
 }
 
-/* ── carrying it out ── */
+/* ── applying the plan ── */
 
-/* The instance starts the new check from the state that it has. */
+/* Replaces or removes an instance's default check. The new check inherits the instance's current health. */
 static void replace_check(struct registry *r, struct entry *e, struct description *block,
                           struct instance_checks *checks, uint64_t now_ms)
 {
@@ -214,7 +212,7 @@ static void replace_checks(struct registry *r, struct policy_plan *p, uint64_t n
         if (!uses_service_check(e))
             continue;
         replace_check(r, e, p->check, p->check != NULL ? p->states[n++] : NULL, now_ms);
-        entry_arm(r, e, now_ms); /* a state that differs now is due at once */
+        entry_arm(r, e, now_ms); /* The timer fires immediately if the instance's state must change. */
     }
     must(n == p->n_states);
     p->n_states = 0;
@@ -234,7 +232,7 @@ struct effect *service_changed(const struct registry *r, struct service_entry *s
     return at;
 }
 
-/* Those that are lost are kept for another time, or no longer. */
+/* Applies new protection settings. Rearms all instance timers, because the retention of lost instances may change. */
 static void replace_guard(struct registry *r, struct policy_plan *p, bool is_threshold_new, uint64_t now_ms,
                           struct effects *out)
 {
@@ -305,11 +303,11 @@ int registry_configure(struct registry *r, const struct registry_options *o, con
     return 0;
 }
 
-/* ── names that static records keep ── */
+/* ── names reserved by zone file records ── */
 
 void reserved_free(struct map *names)
 {
-    if (names->buckets == NULL) /* never came to be */
+    if (names->buckets == NULL) /* The map was never initialized. */
         return;
     for (struct map_node *n = map_each(names, NULL), *next; n != NULL; n = next) {
         next = map_each(names, n);

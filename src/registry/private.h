@@ -1,115 +1,118 @@
-/* What the files of registry/ share and nobody else sees.
+/* Internal definitions of the registry.
  *
- * An instance is the head of a `struct entry`. An entry lives from the first REGISTER of its id until nothing speaks
- * for it:
+ * Each instance is embedded in a `struct entry`, which is created by the first REGISTER of its ID:
  *
- *     reserved  ──commit──►  registered  ──commit of a delete──►  held (HOLD)  ──time──►  freed
- *     (desc NULL, busy)      (desc set)                           (desc NULL)
+ *     reserved  ──put commits──►  registered  ──delete commits──►  blocked (HOLD)  ──timeout──►  freed
+ *     (desc NULL, pending)        (desc set)                       (desc NULL)
  *
- * At most one op of an entry is on its way to the store (`busy`); later requests wait with it, in `busy->waiting`, and
- * are started in order. An entry's single timer fires at the earliest of its deadlines; renewals do not move it, it
- * looks again when it fires. What an entry wants (another state, its removal) is level-triggered: entry_settle compares
- * and proposes, after each event. */
+ * An entry has at most one store operation in flight (`pending`). Later requests are queued in `pending->waiting` and
+ * started in order. The entry's single timer fires at its earliest deadline; renewals do not move the timer. State
+ * changes and removals are level-triggered: after each event, entry_reconcile compares the actual state with the
+ * desired one and starts a write if they differ. */
 #ifndef REGISTRY_PRIVATE_H
 #define REGISTRY_PRIVATE_H
 
 #include "registry/registry.h"
 
-#define RETRY_MS      1000 /* after a failed delete, or a state that the store did not take */
-#define START_EFFECTS 4    /* effects that starting one op, or settling an entry once, can append at most */
+#define RETRY_MS      1000 /* Delay before a failed delete or state write is retried. */
+#define START_EFFECTS 4    /* Maximum number of effects from starting one operation or reconciling one entry. */
 
 enum op_cause {
+    /* Client requests. */
     OP_REGISTER,
     OP_RENEW,
     OP_DEREGISTER,
     OP_DRAIN,
-    OP_REPORT, /* requests */
+    OP_REPORT,
+    /* Changes that the registry starts itself. */
     OP_EXPIRE,
     OP_REMOVE,
-    OP_STATE, /* of the registry itself */
+    OP_STATE,
+    /* Changes to static (file-defined) instances. */
     OP_PLACE,
-    OP_UNPLACE, /* what files say */
+    OP_UNPLACE,
+    /* Operations that occur only in a cluster. */
     OP_ADOPT,
-    OP_SYNC, /* of a shared registry */
+    OP_SYNC,
 };
 
-/* Does a request need to know what others have committed before it? */
+/* Whether a request must wait until the local replica has all writes that other nodes committed before it. */
 enum op_sync { SYNC_NONE, SYNC_WANTED, SYNC_DONE };
 
-/* A write: waiting in its entry, or on its way to the store. */
+/* An operation on an instance, either queued or in flight to the store. */
 struct op {
-    struct map_node node; /* in registry->ops, by ticket, while on its way */
-    struct list link;     /* in the `waiting` of another */
-    struct list waiting;  /* later ops of the entry, while this one is on its way */
+    struct map_node node; /* In registry->ops, keyed by ticket, while in flight. */
+    struct list link;     /* In the `waiting` list of the entry's in-flight operation, while queued. */
+    struct list waiting;  /* Later operations on the same entry, queued while this one is in flight. */
     uint32_t n_waiting;
-    struct entry *entry; /* NULL: OP_SYNC */
+    struct entry *entry; /* NULL for OP_SYNC. */
     enum op_cause cause;
     uint64_t request;
-    enum instance_state state; /* proposed, with is_draining */
+    enum instance_state state; /* The state to write, together with is_draining. */
     bool is_draining;
-    enum store_op_kind kind; /* once on its way */
+    enum store_op_kind kind; /* Set when the operation is sent to the store. */
     uint64_t ticket;
-    struct description *desc;       /* REGISTER, and RENEW of a lost instance: a reference */
-    struct instance_checks *checks; /* room for the checks of desc, taken before the op goes on its way */
-    bool has_tags;                  /* the tags of desc are counted in the service */
-    struct tie *tie;                /* REGISTER with SESSION: owned, the entry's from the commit on */
-    bool spares_others;             /* REGISTER: see struct event */
-    uint64_t hold_ms;               /* DEREGISTER */
-    enum check_status status;       /* REPORT */
-    char *note;                     /* REPORT: owned, as check_output_copy made it */
+    struct description *desc;       /* Reference to the spec to write (REGISTER, RENEW of a lost instance). */
+    struct instance_checks *checks; /* Check state for `desc`, preallocated before the write is sent. */
+    bool has_tags;                  /* The tags of `desc` have been added to the service's tag counts. */
+    struct tie *tie;                /* For REGISTER with SESSION. Ownership passes to the entry on commit. */
+    bool spares_others;             /* REGISTER fails if another node has this ID at a different endpoint. */
+    uint64_t hold_ms;               /* For DEREGISTER: how long to block re-registration of the ID. */
+    enum check_status status;       /* For REPORT: the reported status. */
+    char *note;                     /* For REPORT: the sanitized note. Owned. */
 
-    /* in a shared registry */
-    bool is_passed;    /* another node asks */
-    uint8_t n_tries;   /* how often it was decided again */
-    uint64_t since_ms; /* lease clock: when it was submitted */
+    /* The remaining members are used only in a cluster. */
+    bool is_passed;    /* Another node proxied this request here. */
+    uint8_t n_tries;   /* Number of times that the operation was restarted. */
+    uint64_t since_ms; /* Submission time on the lease clock. */
     enum op_sync sync;
-    struct owner *absent; /* cannot be reached: its instance is to be taken over */
+    struct owner *absent; /* An unreachable node from which to take over the instance, or NULL. */
 };
 
-/* There are millions of these: what few have at a time is elsewhere (op, tie, instance_checks). */
+/* The private state of an instance. There may be millions, so rarely needed data is allocated separately. */
 struct entry {
-    struct instance pub; /* first */
+    struct instance pub; /* Must be the first member. */
     struct wheel_entry timer;
-    struct op *busy;        /* owned; NULL: none */
-    struct tie *tie;        /* owned; NULL: tied to no session, or cut with it */
-    uint64_t retry_ms : 59; /* lease clock: nothing is proposed again before; 0: none */
-    bool is_cut : 1;        /* the lease, by the end of its session */
-    bool is_undecided : 1;  /* a delete of this node may have been done, or may yet be */
-    bool is_unsaved : 1;    /* the store failed to take the present state */
-    bool is_placed : 1;     /* of a file: nothing of it is in the store */
-    bool is_place_due : 1;  /* it is not yet as its placement says, or that went and it has not gone yet */
-    char folded[];          /* id */
+    struct op *busy;        /* The operation in flight, or NULL. Owned. */
+    struct tie *tie;        /* Link to the client session, or NULL. Owned. */
+    uint64_t retry_ms : 59; /* Earliest lease clock time to retry a failed write, or 0. */
+    bool is_cut : 1;        /* The lease was shortened because its session closed. */
+    bool is_undecided : 1;  /* This node sent a delete that may have committed or still could. */
+    bool is_unsaved : 1;    /* Writing the current state to the store failed. */
+    bool is_placed : 1;     /* Defined by a file; the registration is not in the store. */
+    bool is_place_due : 1;  /* A change to the static definition has yet to be applied. */
+    char folded[];          /* Instance ID, normalized by label_fold. */
 };
 
-/* What a file says of an id. */
+/* The definition of a static instance, and the file that it comes from. */
 struct placement {
-    struct map_node node; /* in registry->placements, by entry */
+    struct map_node node; /* In registry->static_defs, keyed by entry. */
     struct entry *entry;
-    struct description *desc; /* a reference */
+    struct description *desc; /* Holds a reference. */
     char file[];
 };
 
 struct service_entry {
-    struct service pub; /* first */
+    struct service pub; /* Must be the first member. */
     const struct registry *registry;
-    struct list link;   /* in registry->order */
-    uint32_t n_entries; /* also reserved and held ones */
-    /* tag_ref by folded tag, of registered instances and of ops on their way; not made before the first of them */
+    struct list link;   /* In the registry->order list. */
+    uint32_t n_entries; /* Includes pending registrations and IDs blocked by HOLD. */
+    /* Reference counts (struct tag_ref) for the tags of registered and pending instances. Initialized on first use. */
     struct map tags;
-    struct description *check_owner; /* block of policy.check, NULL: none */
-    struct guard *guard;             /* owned; NULL: without policy.protect_threshold */
-    uint64_t old_ttl_until_ms;       /* answers with a TTL of before a reload may be out there until then */
-    char names[];                    /* as shown; and folded, unless that is the same */
+    struct description *check_owner; /* The block that contains policy.check, or NULL. */
+    struct guard *guard;             /* Owned. NULL if policy.protect_threshold is 0. */
+    uint64_t old_ttl_until_ms;       /* Until then, caches may hold records with a longer, pre-reload TTL. */
+    char names[];                    /* The original name, followed by the normalized name if it differs. */
 };
 
-/* What the guard of a service remembers (guard.c). */
+/* The protection mode state of a service (protection.c). */
 struct guard {
-    struct wheel_entry timer; /* in registry->guards while it is on */
+    struct wheel_entry timer; /* Armed in registry->protections while protection is active. */
     struct service_entry *service;
-    uint64_t began_ms; /* lease clock, while it is on */
-    uint64_t used_ms;  /* for how long it was on before, since the service was last well for long */
-    uint64_t well_ms;  /* lease clock: when the share was last no longer too low */
-    bool is_low;       /* the share is */
+    uint64_t began_ms; /* Start of the current protection period, on the lease clock. */
+    uint64_t used_ms;  /* Part of the protect_time budget that earlier periods have consumed. */
+    uint64_t well_ms;  /* Lease clock time at which the healthy ratio last returned to the threshold. */
+    bool is_low;       /* The ratio of healthy instances is below protect_threshold. */
 };
 
 struct tag_ref {
@@ -118,20 +121,20 @@ struct tag_ref {
     char folded[];
 };
 
-/* A connection that owns instances. Freed with its last tie. */
+/* A client connection that registered instances with SESSION. It is freed with its last binding. */
 struct session {
-    struct map_node node; /* in registry->sessions while open */
-    struct list link;     /* in registry->closing while closed and instances are still to be cut */
-    struct list ties;     /* of entries */
+    struct map_node node; /* In registry->sessions while the connection is open. */
+    struct list link;     /* In registry->closing after the close, until all its leases are shortened. */
+    struct list ties;     /* Bindings of registered instances. */
     uint64_t id;
-    uint64_t cut_ms; /* lease clock, once closed: when the leases of its instances end */
-    size_t n_ties;   /* of entries and of ops */
+    uint64_t cut_ms; /* Once closed, the lease clock time at which its instances expire. */
+    size_t n_ties;   /* Includes the bindings of pending operations. */
     bool is_closed;
 };
 
-/* What ties one instance to a session. Made with the request, so that its commit needs no memory. */
+/* Binds an instance to a session. It is allocated with the request, so that applying the commit cannot fail. */
 struct tie {
-    struct list link; /* in session->ties once it is an entry's */
+    struct list link; /* In session->bindings once the registration has committed. */
     struct session *session;
     struct entry *entry;
 };
@@ -144,25 +147,25 @@ struct reserved_name {
 struct registry {
     struct registry_options options;
     struct service_policy defaults;
-    struct description *default_check; /* block of defaults.check */
+    struct description *default_check; /* The block that contains defaults.check. */
     uint64_t key, revision, next_ticket, last_order;
     uint32_t next_epoch;
     struct map services, instances, ops, sessions, reserved;
-    struct map placements, resolved; /* not made before the first of them */
-    struct list order;               /* of services */
-    struct list closing;             /* sessions */
-    struct list cursors;             /* of all walks */
-    struct wheel wheel;              /* of entries */
-    struct wheel guards;             /* those that are on */
+    struct map placements, resolved; /* Initialized on first use. */
+    struct list order;               /* All services, in order of creation. */
+    struct list closing;             /* Closed sessions whose leases have yet to be shortened. */
+    struct list cursors;             /* All open cursors. */
+    struct wheel wheel;              /* Entry timers. */
+    struct wheel guards;             /* Timeouts of the services in protection mode. */
     struct registry_counts counts;
-    struct list dead_entries, dead_services; /* effects may point to them until the next step */
-    struct description *dead_desc;           /* one at most: a step replaces or removes one description */
-    struct effect unwanted;                  /* replies to request 0 are written here */
+    struct list dead_entries, dead_services; /* Freed by the next step, as effects may point to them. */
+    struct description *dead_desc;           /* The one spec that this step replaced or removed, or NULL. */
+    struct effect unwanted;                  /* Scratch space for replies that the caller did not request. */
 
-    /* of a shared one */
-    bool is_paused;      /* nothing may be promised, and nothing ends */
-    bool has_gap;        /* copies have come that are no step from the revision before: see EFFECT_GAP */
-    uint64_t resumed_ms; /* lease clock: end of the latest pause; 0: there was none */
+    /* The remaining members are used only in a cluster. */
+    bool is_paused;      /* The replica may be stale, so requests are rejected and timers are suspended. */
+    bool has_gap;        /* Replicated writes arrived out of revision order; see EFFECT_GAP. */
+    uint64_t resumed_ms; /* Lease clock time at which the last pause ended, or 0. */
 };
 
 static inline struct entry *entry_of(struct instance *i)
@@ -181,7 +184,8 @@ static inline bool entry_has_waiting(const struct entry *e)
 {
     return e->busy != NULL && e->busy->n_waiting > 0;
 }
-/* A hold that is over, but still in a shared store: to write the id its revision is needed. */
+/* Returns whether an unregistered entry still has a record (left by HOLD) in the cluster store. The entry must then
+ * stay, because the next write of this ID needs the record's revision. */
 static inline bool entry_is_remembered(const struct entry *e)
 {
     return e->pub.desc == NULL && e->pub.revision != 0 && service_of(e)->registry->options.is_shared;
@@ -191,229 +195,269 @@ static inline bool service_exists(const struct service *s)
     return s->n_registered > 0 || s->is_configured;
 }
 
-/* registry.c: frees what effects of the step before may have pointed to. */
+/* Frees the removed objects that effects of the previous step could point to. */
 void registry_bury(struct registry *r);
-/* The op of a request for an instance that should be there; `e` may be NULL. Room for the effects of a refusal is
- * reserved. */
+/* Creates and submits the operation for a request that targets an existing instance. `e` is NULL if it was not found.
+ * The caller must have reserved space for an error reply. Returns 0 or ERR_NOMEM. */
 int request_submit(struct registry *r, const struct event *ev, enum op_cause cause, struct entry *e, uint64_t now_ms,
                    struct effects *out) MUST_CHECK;
-void reply_missed(struct registry *r, const struct event *ev, struct effects *out); /* nobody has it */
+/* Replies to a request for an unknown instance: success for DEREGISTER, otherwise an error. */
+void reply_missed(struct registry *r, const struct event *ev, struct effects *out);
 
-/* effects.c: appending never fails after effects_reserve; up to `replies` of the effects may be replies that are
- * errors. */
+/* Reserves space for `more` effects, of which up to `replies` may be error replies, or returns ERR_NOMEM. The following
+ * functions append to reserved space and cannot fail. */
 int effects_reserve(struct effects *x, size_t more, size_t replies) MUST_CHECK;
 struct effect *effects_add(struct effects *x, enum effect_type type);
-/* A reply of success with the registry's present revision; its other fields are the caller's to set. */
+/* Appends a success reply with the current revision. The caller sets any command-specific fields. */
 struct effect *reply_ok(struct registry *r, struct effects *x, uint64_t request);
+/* These two append an error reply with a copy of the message. */
 void reply_error(struct registry *r, struct effects *x, uint64_t request, int code, const char *fmt, ...)
     PRINTF_LIKE(5, 6);
 void reply_err(struct registry *r, struct effects *x, uint64_t request, const struct err *e);
+/* Appends EFFECT_LEASE if the entry's deadline differs from the old one. */
 void lease_changed(struct effects *x, struct entry *e, uint64_t old_deadline_ms);
 
-/* services.c: finding, making and discarding services and entries; their counts. */
-#define FOLDED_MAX 64 /* a folded service name or id with its NUL */
-/* The length, or 0 if `name` is longer than any of ours; out holds the folded name. */
+/* ── services.c: lookup, creation and removal of services and entries ── */
+#define FOLDED_MAX 64 /* Buffer size for a normalized service name or instance ID. */
+/* Normalizes `name` into `out` with label_fold. Returns its length, or 0 if it is too long. */
 size_t fold_name(const char *name, char out[FOLDED_MAX]);
-/* also one that does not exist to others */
+/* Finds a service, even one that clients cannot see because it has no registered instances. Returns NULL if absent. */
 struct service_entry *service_find(const struct registry *r, const char *name);
+/* Adds a service with a valid, unused name. Returns 0 or ERR_NOMEM. */
 int service_make(struct registry *r, const char *name, struct service_entry **out) MUST_CHECK;
+/* Unlinks a service that has no entries and no configuration section. The next step calls service_free. */
 void service_discard_if_unused(struct registry *r, struct service_entry *s);
 void service_free(struct service_entry *s);
+/* Finds an entry, registered or not. Returns NULL if absent. */
 struct entry *entry_find(const struct service_entry *s, const char *id);
-/* In one go. `hash`: entry_hash of both, or 0. */
+/* Like entry_find, but by service name. `hash` is the result of entry_hash, or 0 to compute it. */
 struct entry *entry_lookup(const struct registry *r, const char *service, const char *id, uint64_t hash);
-uint64_t entry_hash(const struct registry *r, const char *service, const char *id); /* 0: no names of ours */
-void entry_prefetch(const struct registry *r, uint64_t hash); /* its node is there: asks for the rest */
+/* Returns the lookup hash of an instance, or 0 if either name is empty or too long. */
+uint64_t entry_hash(const struct registry *r, const char *service, const char *id);
+/* Prefetches the rest of an entry whose map node is already in the CPU cache. */
+void entry_prefetch(const struct registry *r, uint64_t hash);
+/* Adds an unregistered entry with a valid, unused ID. Returns 0 or ERR_NOMEM. */
 int entry_make(struct registry *r, struct service_entry *s, const char *id, struct entry **out) MUST_CHECK;
-/* The same whatever the limits are. ERR_BADARG: no names of ours. ERR_NOMEM. */
+/* Creates an entry and, if needed, its service, ignoring the limits. Returns 0, ERR_BADARG or ERR_NOMEM. */
 int entry_expect(struct registry *r, const char *service, const char *id, struct entry **out) MUST_CHECK;
-void entry_discard(struct registry *r, struct entry *e); /* registered no more; freed by the next step */
-/* after something has failed for which it was made */
+/* Unlinks an unregistered entry. The next step calls entry_free. */
+void entry_discard(struct registry *r, struct entry *e);
+/* Discards an entry that was created for a request that then failed, unless it is otherwise in use. */
 void entry_discard_if_unused(struct registry *r, struct entry *e);
 void entry_free(struct entry *e);
+/* These two setters also update the counters of the service and the registry. */
 void entry_set_state(struct registry *r, struct entry *e, enum instance_state state);
 void entry_set_unresolved(struct registry *r, struct entry *e, bool is_unresolved);
-bool is_reserved(const struct registry *r, const char *service, const char *id); /* any case; id may be NULL */
-/* Counts the label-shaped tags of a description in the service, or nothing (ERR_NOMEM). */
+/* Returns whether registry_reserve reserved the name "id.service", or "service" if `id` is NULL. Ignores case. */
+bool is_reserved(const struct registry *r, const char *service, const char *id);
+/* Maintain a service's reference counts for tags that are valid DNS labels. On ERR_NOMEM, tags_add changes nothing. */
 int tags_add(struct registry *r, struct service_entry *s, const struct description *d) MUST_CHECK;
 void tags_remove(struct registry *r, struct service_entry *s, const struct description *d);
 bool tags_has(const struct registry *r, const struct service_entry *s, const char *name);
+/* Hashes a normalized name with the registry's key. */
 uint64_t name_hash(const struct registry *r, const char *folded, size_t len);
-void service_begins(struct registry *r, struct service_entry *s); /* to exist: it becomes the last one */
+/* Moves a service that has just become visible to the end of the iteration order. */
+void service_begins(struct registry *r, struct service_entry *s);
 
-/* cursor.c: before a node of registry->order or service->ordered leaves it */
+/* Moves all cursors off a service or instance list node. Must be called before the node is unlinked. */
 void cursors_leave(struct registry *r, const struct list *node);
 
-/* op.c: the life of a write. */
+/* Allocates an operation, which the caller owns. Returns 0 or ERR_NOMEM. */
 int op_new(enum op_cause cause, struct entry *e, uint64_t request, struct op **out) MUST_CHECK;
-void op_free(struct registry *r, struct op *op); /* gives back all that it holds */
+void op_free(struct registry *r, struct op *op); /* Also frees the operations queued behind it. Accepts NULL. */
+/* Makes `op` the pending operation of its entry, and appends the EFFECT_PERSIST that sends it to the store. */
 void op_persist(struct registry *r, struct op *op, enum store_op_kind kind, struct effects *out);
-/* likewise, of no entry */
+/* Assigns a ticket to `op` and appends an EFFECT_PERSIST without instance data. `op` need not have an entry. */
 struct effect *op_send(struct registry *r, struct op *op, enum store_op_kind kind, struct effects *out);
-/* A change of state: to the store, or applied at once where nothing of the instance is in it. The op is consumed. */
+/* Sends a state change to the store, or applies it immediately for a static instance. Takes ownership of `op`. */
 void op_state(struct registry *r, struct op *op, uint64_t now_ms, struct effects *out);
-/* Starts the op now or queues it behind others. On ERR_NOMEM nothing has changed and the op is the caller's. */
+/* Starts `op`, or queues it behind the pending one. On ERR_NOMEM nothing changes and the caller still owns `op`. */
 int op_submit(struct registry *r, struct op *op, uint64_t now_ms, struct effects *out) MUST_CHECK;
+/* Handles the store's result for an in-flight operation. On ERR_NOMEM nothing changes. */
 int op_over(struct registry *r, const struct store_news *news, uint64_t now_ms, struct effects *out) MUST_CHECK;
-/* Carries out what the store has committed, or refused. */
+/* Applies a committed write to the registry, or handles its failure. */
 void op_apply(struct registry *r, struct op *op, const struct store_news *news, uint64_t now_ms, struct effects *out);
-void op_recall(struct registry *r, struct op *op); /* there will be no news of it, or none that matters */
-/* Decides it again, before those that wait with it, and settles the entry. What the registry wanted by itself it looks
- * at anew. */
+/* Stops tracking an in-flight operation, so that any later result from the store is ignored. */
+void op_recall(struct registry *r, struct op *op);
+/* Restarts a request ahead of those queued behind it, and reconciles the entry. An internal operation, such as an
+ * expiry, is dropped instead, and reconciliation decides whether it is still needed. */
 void op_again(struct registry *r, struct op *op, uint64_t now_ms, struct effects *out);
+/* Increments the revision, or raises it to `from_store` if that is higher. Does nothing in a cluster. */
 void revision_grow(struct registry *r, uint64_t from_store);
+/* Stamps the entry and its service with the current revision, and appends an EFFECT_CHANGE. */
 struct effect *change_add(struct registry *r, struct effects *out, struct entry *e, enum change_kind kind,
                           enum instance_state old_state);
-/* Does all that is due for an entry that is not busy: requests that waited with `spare` first, then what it wants, then
- * its timer. `spare` (or NULL) is an op to reuse; it is consumed. Effects for it are reserved. Returns ERR_NOMEM if
- * something is left to do; the timer then is due at once. */
+/* Brings an entry up to date: starts the requests queued behind `spare`, starts any change that is due, and rearms the
+ * timer or discards the entry. `spare` is a finished operation to reuse or free, or NULL. The caller reserves the
+ * effects. On ERR_NOMEM the timer is due immediately, to retry the remaining work. */
 int entry_settle(struct registry *r, struct entry *e, struct op *spare, uint64_t now_ms, struct effects *out);
 
-/* Starting an op of a cause: it is consumed (on its way, or replied and freed), or ERR_NOMEM and nothing has
- * changed. */
-int register_start(struct registry *r, struct op *op, uint64_t now_ms, struct effects *out) MUST_CHECK; /* register.c */
-int renew_start(struct registry *r, struct op *op, uint64_t now_ms, struct effects *out) MUST_CHECK;    /* lease.c */
-/* removal.c */
+/* Each of these starts one kind of request and takes ownership of `op`: it sends it to the store, or replies and frees
+ * it. On ERR_NOMEM nothing changes. */
+int register_start(struct registry *r, struct op *op, uint64_t now_ms, struct effects *out) MUST_CHECK;
+int renew_start(struct registry *r, struct op *op, uint64_t now_ms, struct effects *out) MUST_CHECK;
 int deregister_start(struct registry *r, struct op *op, uint64_t now_ms, struct effects *out) MUST_CHECK;
-int drain_start(struct registry *r, struct op *op, uint64_t now_ms, struct effects *out) MUST_CHECK;  /* state.c */
-int report_start(struct registry *r, struct op *op, uint64_t now_ms, struct effects *out) MUST_CHECK; /* checks.c */
+int drain_start(struct registry *r, struct op *op, uint64_t now_ms, struct effects *out) MUST_CHECK;
+int report_start(struct registry *r, struct op *op, uint64_t now_ms, struct effects *out) MUST_CHECK;
 
-/* Carrying out what the store committed or refused. Never fail. */
+/* Each of these handles the commit or failure of one kind of write. They cannot fail. */
 void put_apply(struct registry *r, struct op *op, const struct store_news *news, uint64_t now_ms, struct effects *out);
 void delete_apply(struct registry *r, struct op *op, const struct store_news *news, uint64_t now_ms,
                   struct effects *out);
 void state_apply(struct registry *r, struct op *op, const struct store_news *news, uint64_t now_ms,
                  struct effects *out);
 
-/* register.c */
+/* Handles EVENT_REGISTER. Like all event handlers, it follows the contract of registry_step. */
 int register_event(struct registry *r, const struct event *ev, uint64_t now_ms, struct effects *out) MUST_CHECK;
-/* Finds or makes the service and the entry. ERR_LIMIT, ERR_NOMEM. */
+/* Finds or creates the service and the entry. Returns 0, ERR_LIMIT or ERR_NOMEM. */
 int entry_make_room(struct registry *r, const char *service, const char *id, struct entry **out,
                     struct err *x) MUST_CHECK;
-/* A static name that is equal, an id that is a tag, or the other way round. */
+/* Returns ERR_BADARG if a name is reserved, an ID equals a tag of the service, or the host name is in a local
+ * domain. */
 int check_clashes(const struct registry *r, const struct entry *e, const struct description *desc,
                   struct err *x) MUST_CHECK;
-/* Puts a description in place: tags, checks with the history of equal ones, deadline. `checks` is consumed. */
-/* registered for the first time: last of its service */
+/* Appends a newly registered instance to its service's list. */
 void entry_enlist(struct registry *r, struct entry *e, uint64_t now_ms);
+/* Sets an entry's spec and checks; unchanged checks keep their state. Takes ownership of `checks`. */
 void entry_install(struct registry *r, struct entry *e, struct description *desc, struct instance_checks *checks,
                    uint64_t now_ms);
-/* Takes all that applying a put of op->desc needs. */
+/* Preallocates everything that put_apply needs for op->desc. Returns 0 or ERR_NOMEM. */
 int put_prepare(struct registry *r, struct op *op, uint64_t now_ms) MUST_CHECK;
-/* The put of what is there already, for a request that brings no description. */
+/* Writes the instance to the store again, using its current spec if `op` has none. Returns 0 or ERR_NOMEM. */
 int put_again(struct registry *r, struct op *op, uint64_t now_ms, struct effects *out) MUST_CHECK;
-void put_recall(struct registry *r, struct op *op); /* gives back what put_prepare took */
+void put_recall(struct registry *r, struct op *op); /* Releases the resources from put_prepare. */
 
-/* static.c */
-/* Replies that the file must be changed if there is one. Reserved by the caller. */
+/* ── static.c: instances defined by files ── */
+/* If a file defines the instance, appends an error reply and returns true. The caller reserves the effect. */
 bool placement_refuses(struct registry *r, const struct op *op, struct effects *out);
-/* Does what is due: 1, one change or one op on its way; 0, nothing; ERR_NOMEM. `spare` as for entry_settle. */
+/* Applies a changed static definition. Returns 1 if it made, started or deferred a change, 0 if none is due, or
+ * ERR_NOMEM. May consume the reusable operation *spare. */
 int placement_settle(struct registry *r, struct entry *e, struct op **spare, uint64_t now_ms,
                      struct effects *out) MUST_CHECK;
-void placement_row_deleted(struct entry *e); /* the store did, for a placement */
+/* Called when the store has deleted the registration that a static definition replaces. */
+void placement_row_deleted(struct entry *e);
+/* Frees all static definitions at shutdown. */
 void placements_free(struct registry *r);
 
-/* lease.c */
+/* ── lease.c: EVENT_RENEW, EVENT_TIME and entry timers ── */
 int renew_event(struct registry *r, const struct event *ev, uint64_t now_ms, struct effects *out) MUST_CHECK;
-/* A lease begins now; a closed session cuts it. */
+/* Returns the deadline of a lease that starts now. `is_shortened` caps it at the grace period of a closed session. */
 uint64_t lease_end(const struct registry *r, struct entry *e, bool is_cut, uint64_t now_ms);
 /* Milliseconds for which a lease outlasts its acknowledged deadline (rule 4 of docs/design/lease-protocol.md). */
 uint64_t lease_slack(const struct registry *r, const struct entry *e);
+/* Restarts the lease, with at most one EFFECT_LEASE. Does not write to the store. */
 void lease_renew(struct registry *r, struct entry *e, bool is_cut, uint64_t now_ms, struct effects *out);
 int time_event(struct registry *r, uint64_t now_ms, struct effects *out) MUST_CHECK;
-/* When the entry has something to do by itself; while it is busy, never: its completion looks at everything. */
+/* Returns when the entry's timer must fire, or UINT64_MAX while a write is pending. entry_arm sets the timer to it. */
 uint64_t entry_due_ms(const struct entry *e, uint64_t now_ms);
 void entry_arm(struct registry *r, struct entry *e, uint64_t now_ms);
 
-/* session.c */
-int tie_new(struct registry *r, uint64_t session, struct tie **out) MUST_CHECK; /* makes the session if need be */
-void tie_free(struct registry *r, struct tie *t);                               /* NULL is allowed */
+/* ── session.c: instances bound to a client connection ── */
+/* Allocates a binding and, if necessary, its session. Returns 0 or ERR_NOMEM. */
+int tie_new(struct registry *r, uint64_t session, struct tie **out) MUST_CHECK;
+void tie_free(struct registry *r, struct tie *t); /* Accepts NULL. */
 static inline bool tie_is_closed(const struct tie *t)
 {
     return t != NULL && t->session->is_closed;
 }
-/* Ties the entry by *t, which is taken, instead of what tied it before. NULL or one of a closed session unties. */
+/* Replaces the entry's binding and takes ownership of *t. Only unbinds if *t is NULL or its session is closed. */
 void entry_tie(struct registry *r, struct entry *e, struct tie **t);
 void entry_untie(struct registry *r, struct entry *e);
-/* Cuts leases of closed sessions, at most `max` of them. Returns how many, or ERR_NOMEM if none could be. */
+/* Shortens up to `max` leases of closed sessions. Returns their number, or ERR_NOMEM if it made no progress. */
 int sessions_cut(struct registry *r, uint32_t max, uint64_t now_ms, struct effects *out) MUST_CHECK;
+/* Handles EVENT_SESSION_CLOSED. */
 int session_closed_event(struct registry *r, const struct event *ev, uint64_t now_ms, struct effects *out) MUST_CHECK;
 
-/* checks.c */
-enum instance_state check_health(const struct check_state *c); /* what one check alone makes of an instance */
+/* ── checks.c: instance health ── */
+enum instance_state check_health(const struct check_state *c); /* Maps a check's status to an instance state. */
+/* Returns STATE_STARTING if any check has no result yet, otherwise the worst state. No checks means passing. */
 enum instance_state health_state(const struct instance_checks *checks);
-/* What the checks make of it, and whether it is held for what they did before. */
+/* Returns the state that results from the entry's health checks and flap suppression. */
 enum instance_state entry_health(const struct entry *e, uint64_t now_ms);
+/* Like entry_health, but also accounts for draining and lease expiry. */
 enum instance_state entry_wanted_state(const struct entry *e, uint64_t now_ms);
-uint64_t checks_due_ms(const struct entry *e); /* the next silence of a ttl check */
-uint64_t remove_due_ms(const struct entry *e); /* when a `remove=` is over; never that of a file's */
-/* Makes ttl checks critical that have been silent for too long. ERR_NOMEM: nothing has changed. */
+uint64_t checks_due_ms(const struct entry *e); /* Earliest expiry of a TTL check, or UINT64_MAX. */
+/* Returns when a check's `remove=` option removes the instance, or UINT64_MAX. Static instances are never removed. */
+uint64_t remove_due_ms(const struct entry *e);
+/* Marks TTL checks as critical if their report is overdue. On ERR_NOMEM nothing changes. */
 int checks_lapse(struct entry *e, uint64_t now_ms) MUST_CHECK;
+/* Handles EVENT_PROBE_RESULT. */
 int probe_event(struct registry *r, const struct event *ev, uint64_t now_ms, struct effects *out) MUST_CHECK;
+/* Initializes the state of a new check. A TTL check starts its countdown. */
 void check_begin(struct check_state *c, const struct check_spec *spec, uint64_t now_ms);
-/* Room for the checks of an instance with this description, or for one of its service; nothing in it until
- * checks_own. */
+/* Allocates empty state for the checks of `d`, or for the service's default check. Returns 0 or ERR_NOMEM. */
 int checks_room(const struct description *d, struct instance_checks **out) MUST_CHECK;
-void checks_own(struct instance_checks *checks, struct description *owner, uint32_t epoch); /* takes a reference */
-void checks_replace(struct entry *e, struct instance_checks *checks); /* those that the entry had are freed */
-void checks_clear(struct instance_checks *checks);                    /* leaves none, and `health`; NULL is allowed */
-void checks_free(struct instance_checks *checks);                     /* NULL is allowed */
+/* Points `checks` to the check specs in `owner`, and takes a reference to `owner`. */
+void checks_own(struct instance_checks *checks, struct description *owner, uint32_t epoch);
+/* Gives `checks` to the entry and frees its old checks. The flap suppression state is preserved. */
+void checks_replace(struct entry *e, struct instance_checks *checks);
+/* Removes all checks, but keeps the struct and its `health` pointer. Accepts NULL. */
+void checks_clear(struct instance_checks *checks);
+void checks_free(struct instance_checks *checks); /* Accepts NULL. */
 
-/* As if each had last said what makes this state; nothing, if checks do not make it. NULL is allowed. */
+/* Sets every check to match `state` if that is passing, warning or critical, else to CHECK_NONE. Accepts NULL. */
 void checks_presume(struct instance_checks *checks, enum instance_state state);
 
-/* removal.c: the instance leaves; the caller has set the revision, and sets a hold */
+/* Unregisters an instance and appends the change. The caller sets the revision first, and any HOLD afterwards. */
 void entry_leave(struct registry *r, struct entry *e, enum change_kind kind, uint64_t now_ms, struct effects *out);
+/* Returns the kind of change to report for a delete with this cause. */
 enum change_kind leave_kind(enum op_cause cause);
 
-/* proxy.c: requests in a shared registry */
-/* What only a shared registry has to decide before it starts an op. 1: it is consumed; 0: it goes on as in any other.
- * ERR_NOMEM. */
+/* ── proxy.c: request handling in a cluster ── */
+/* Applies the cluster rules before an operation starts. Returns 1 if it took ownership of `op`, 0 if the operation
+ * proceeds as in standalone mode, or ERR_NOMEM. */
 int shared_start(struct registry *r, struct op *op, uint64_t now_ms, struct effects *out) MUST_CHECK;
-/* What became of an op of an entry. True: it is consumed. */
+/* Handles the cluster store's result for an operation. Returns true if it freed or restarted `op`. */
 bool shared_over(struct registry *r, struct op *op, const struct store_news *news, uint64_t now_ms,
                  struct effects *out);
+/* Handles EVENT_SYNC. */
 int sync_event(struct registry *r, const struct event *ev, struct effects *out) MUST_CHECK;
+/* Frees the OP_SYNC operations that are still in flight at shutdown. */
 void syncs_free(struct registry *r);
 
-/* replica.c: what a shared store tells by itself */
+/* Handles EVENT_STORE in a cluster: operation results, replicated writes, orphans and pauses. */
 int shared_news(struct registry *r, const struct store_news *news, uint64_t now_ms, struct effects *out) MUST_CHECK;
+/* Sets the node that owns the lease (NULL for this node), and updates the per-node instance counts. */
 void entry_own(struct entry *e, struct owner *owner);
-/* A write has this revision: before its effects are appended from `from` on; and after. */
+/* Call the first before applying a committed write, and the second afterwards with the index of the write's first
+ * effect. Together they detect revision gaps and mark the changes that watchers must not see. */
 void shared_revision(struct registry *r, uint64_t revision);
 void shared_tell(struct registry *r, struct effects *out, size_t from);
-/* A lease, or the patience with a ttl check, that would end soon after a pause goes on for half of its time. */
+/* Extends the lease and TTL checks so that at least half of their duration remains after the node's last pause. */
 void entry_outlast(struct registry *r, struct entry *e, struct effects *out);
 
-/* resolved.c */
+/* ── resolved.c: instances registered by host name ── */
 int resolved_event(struct registry *r, const struct event *ev, uint64_t now_ms, struct effects *out) MUST_CHECK;
-/* The entry has another description than `before`, or none. Either may be NULL. */
+/* Discards the resolved addresses if the entry's host name differs from that in `before`. Either spec may be NULL. */
 void resolved_follow(struct registry *r, struct entry *e, const struct description *before);
+/* Frees all resolved addresses at shutdown. */
 void resolved_free(struct registry *r);
 
-/* flap.c */
+/* Returns whether flap suppression is in effect for the entry. */
 bool entry_is_held(const struct entry *e, uint64_t now_ms);
-/* The state that is wanted, about to be proposed: counts the change, and begins a hold if that is one too many. */
+/* Returns the state to write next. Counts the transition, and starts suppression if the instance is flapping. */
 enum instance_state flap_next_state(struct registry *r, struct entry *e, uint64_t now_ms);
 
-/* guard.c */
+/* Allocates the protection mode state for a service; release it with free(). Returns 0 or ERR_NOMEM. */
 int guard_new(struct service_entry *s, struct guard **out) MUST_CHECK;
-void guard_count(struct entry *e); /* after its state or is_draining has changed */
-/* After a count has changed: begins or ends the guard of the service, which begins only if `may_begin`. Appends at most
- * one effect, for which there is room. */
+/* Updates is_failed and the service's n_failed after the entry's state or is_draining has changed. */
+void guard_count(struct entry *e);
+/* Starts (only if `may_begin`) or ends protection mode after the service's counters have changed. Appends at most one
+ * effect, which the caller has reserved. */
 void guard_follow(struct registry *r, struct service_entry *s, bool may_begin, uint64_t now_ms, struct effects *out);
-/* The same after the service's policy has changed; s->guard is there if there is a threshold now. */
+/* Like protection_update, but after a policy change. s->protection must be allocated if a threshold is set. */
 void guard_configured(struct registry *r, struct service_entry *s, bool may_begin, uint64_t now_ms,
                       struct effects *out);
-/* Ends those whose time is over, at most `max` of them. Returns how many, or ERR_NOMEM if none could be. */
+/* Ends up to `max` protection periods that have timed out. Returns their number, or ERR_NOMEM if it made no
+ * progress. */
 int guards_run(struct registry *r, uint32_t max, uint64_t now_ms, struct effects *out) MUST_CHECK;
 
-/* policy.c */
-/* Appends a change that is of no instance. */
+/* ── policy.c: service configuration ── */
+/* Appends an EFFECT_CHANGE for a service as a whole. */
 struct effect *service_changed(const struct registry *r, struct service_entry *s, enum change_kind kind,
                                struct effects *out);
-/* A block that holds one check, to be referenced like the description of an instance. */
+/* Wraps a copy of a check in an otherwise empty instance spec, for reference counting. Returns 0 or ERR_NOMEM. */
 int check_block_new(const struct check_spec *spec, struct description **out) MUST_CHECK;
-void reserved_free(struct map *names); /* entries and buckets */
+void reserved_free(struct map *names); /* Frees the map and its entries. */
 
 #endif

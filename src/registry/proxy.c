@@ -1,29 +1,27 @@
-/* Requests and writes in a registry that shares its store with those of other nodes: what is decided differently there.
+/* Request handling in a cluster. A renewal that arrives at a node other than the lease owner is proxied to the owner
+ * (STORE_PROXY), whose reply is relayed to the client. Other requests are ordinary writes.
  *
- * The happy path: a renewal comes to a node that does not keep the lease. It goes to the owner as STORE_PASS, and what
- * the owner says is the reply. All else is a write, as ever.
+ * A request is restarted against the current state, up to TRIES_MAX times, in these cases:
+ * - The owner is unreachable. This node takes ownership by rewriting the instance.
+ * - The owner denies ownership, or the instance is unknown. The local replica may be stale, so STORE_SYNC waits for all
+ *   earlier commits before the client gets "no such instance".
+ * - A write from another node committed first (replica.c).
  *
- * What can go wrong; each time the request is decided again, from what is there then, TRIES_MAX times at most:
- * - The owner cannot be reached: this node writes itself into the instance as its owner, and goes on as such.
- * - The owner says that it is not, or nobody has heard of the instance: this copy may be behind. STORE_SYNC waits until
- *   it has all that was committed before; only then is "no such instance" true.
- * - Somebody else's write came first (replica.c).
+ * An unresponsive store can block a request for seconds, and later requests for the instance queue behind it. A request
+ * that has waited longer than WAIT_MS is rejected when it reaches the front.
  *
- * A store that takes nothing keeps a request for seconds, and those for the same instance stand in line behind it. Who
- * has waited for WAIT_MS is refused when its turn comes.
- *
- * An own delete whose outcome is unknown may still come to pass. A renewal is acknowledged then only after the instance
- * was written again, which that delete cannot survive (rule 6 of docs/design/lease-protocol.md). A write that was not
- * done changes nothing, whoever wanted it: what the registry wants by itself it wants again RETRY_MS later. */
+ * A delete with an unknown outcome may still commit. A renewal is then acknowledged only after rewriting the instance,
+ * which makes the delete fail (rule 6 of docs/design/lease-protocol.md). A failed write never takes effect; expiry and
+ * health changes are retried after RETRY_MS. */
 #include "registry/private.h"
 
 #define TRIES_MAX 5
-#define WAIT_MS   5000 /* so long a request waits for its turn: whoever asks has given up by then, or soon will */
+#define WAIT_MS   5000 /* Maximum queueing time of a request. By then the client has probably timed out. */
 
 static const char paused[] = "this node has lost contact with the cluster; try again, or use another node";
 static const char unknown[] = "cannot read the latest changes from the store; the request was not applied, try again";
 
-/* ── starting ── */
+/* ── starting operations ── */
 
 static int refuse(struct registry *r, struct op *op, int code, const char *why, struct effects *out)
 {
@@ -32,7 +30,7 @@ static int refuse(struct registry *r, struct op *op, int code, const char *why, 
     return 1;
 }
 
-/* Does it keep the lease, or feed the checks, without another change? */
+/* Returns whether the request only renews the lease or reports a check result. */
 static bool is_renewal(const struct op *op)
 {
     const struct entry *e = op->entry;
@@ -41,7 +39,7 @@ static bool is_renewal(const struct op *op)
     return op->cause == OP_RENEW || op->cause == OP_REPORT;
 }
 
-/* A renewal that is one: this node becomes the owner, or an own delete must be defeated. */
+/* Returns whether a renewal must rewrite the instance, to take ownership or to invalidate a delete that is in doubt. */
 static bool is_written(const struct op *op)
 {
     const struct entry *e = op->entry;
@@ -50,13 +48,13 @@ static bool is_written(const struct op *op)
     return e->pub.owner == op->absent || op->tie != NULL;
 }
 
-/* Would the answer rest on something that others may have changed? */
+/* Returns whether the reply would depend on local data that another node may have changed. */
 static bool needs_sync(const struct op *op)
 {
     const struct entry *e = op->entry;
     if (op->sync != SYNC_NONE)
         return op->sync == SYNC_WANTED;
-    if (op->cause == OP_REGISTER) /* "that is what is registered" */
+    if (op->cause == OP_REGISTER) /* Confirming an identical registration requires an up-to-date replica. */
         return entry_is_registered(e) && is_renewal(op) && !is_written(op);
     return !entry_is_registered(e) || (op->cause == OP_DRAIN && op->is_draining == e->pub.is_draining);
 }
@@ -72,7 +70,7 @@ static int adopt(struct registry *r, struct op *op, uint64_t now_ms, struct effe
     const struct entry *e = op->entry;
     if (!r->is_paused && entry_is_registered(e) && e->pub.owner == op->absent)
         return take(r, op, now_ms, out);
-    op_free(r, op); /* another one was faster, or it is gone */
+    op_free(r, op); /* This node is paused, or the instance was already adopted or removed. */
     return 1;
 }
 
@@ -106,9 +104,9 @@ int shared_start(struct registry *r, struct op *op, uint64_t now_ms, struct effe
     return owner != NULL;
 }
 
-/* ── what became of it ── */
+/* ── completing operations ── */
 
-/* What the owner of the instance has said. True: it is decided again. */
+/* Handles the lease owner's reply to a proxied request. Returns true if the request must be restarted. */
 static bool answered(struct registry *r, struct op *op, const struct store_news *news, struct effects *out)
 {
     if (news->kind != NEWS_DONE) {
@@ -126,7 +124,7 @@ static bool answered(struct registry *r, struct op *op, const struct store_news 
     struct effect *at = reply_ok(r, out, op->request);
     at->u.reply.lease_ms = op->cause != OP_REPORT ? news->lease_ms : 0;
     if (op->cause == OP_REGISTER) {
-        at->u.reply.desc = r->dead_desc = op->desc; /* until the next step */
+        at->u.reply.desc = r->dead_desc = op->desc; /* Keeps the spec alive until the next registry step. */
         op->desc = NULL;
     }
     return false;
@@ -151,8 +149,8 @@ static void not_done(struct registry *r, const struct op *op, enum store_news_ki
     reply_error(r, out, op->request, ERR_UNAVAILABLE, "%s", failure(op, kind));
 }
 
-/* True: it is decided again. A REPORT was written only to become the owner, who now decides; and a lease is not
- * promised by a node that may be behind: another one may keep it by now, from an earlier time on. */
+/* Applies a committed write. Returns true if the request must be restarted instead of acknowledged. This applies to a
+ * REPORT whose write only took ownership, and to a lease on a paused node, which another node may own by now. */
 static bool done(struct registry *r, struct op *op, const struct store_news *news, uint64_t now_ms, struct effects *out)
 {
     struct entry *e = op->entry;
@@ -200,14 +198,14 @@ bool shared_over(struct registry *r, struct op *op, const struct store_news *new
     return is_open;
 }
 
-/* ── waiting for others without a change ── */
+/* ── waiting for the replica to catch up ── */
 
 int sync_event(struct registry *r, const struct event *ev, struct effects *out)
 {
     struct op *op;
     int rc = effects_reserve(out, 1, 1);
     if (rc == 0 && !r->options.is_shared) {
-        reply_ok(r, out, ev->request); /* a store of its own tells a registry nothing that it does not know */
+        reply_ok(r, out, ev->request); /* A standalone registry is always up to date. */
         return 0;
     }
     if (rc == 0 && r->is_paused) {
@@ -225,7 +223,7 @@ int sync_event(struct registry *r, const struct event *ev, struct effects *out)
 
 void syncs_free(struct registry *r)
 {
-    if (r->ops.buckets == NULL) /* never came to be */
+    if (r->ops.buckets == NULL) /* The map was never initialized. */
         return;
     for (struct map_node *n = map_each(&r->ops, NULL), *next; n != NULL; n = next) {
         struct op *op = CONTAINER_OF(n, struct op, node);

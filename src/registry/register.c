@@ -1,10 +1,10 @@
-/* REGISTER: a new instance, a new description of one that is there, or a renewal when nothing differs.
+/* REGISTER adds an instance, replaces its spec, or renews its lease if the spec is unchanged.
  *
- * The happy path: register_event finds or makes the service and the entry and submits an op; register_start validates
- * it against what is there and proposes the put; put_apply installs the description once it is committed.
+ * register_event finds or creates the service and the entry, and submits an operation. register_start validates it
+ * against the current state and sends the write. put_apply installs the spec after the commit.
  *
- * What can go wrong: a name that a static record or a hold keeps, an id that is a tag or the other way round, limits.
- * Tags and the entry are taken when the put is proposed, so two requests on their way cannot contradict each other. */
+ * A registration is rejected if a zone file reserves the name, HOLD blocks the ID, an ID equals a tag, or a limit is
+ * exceeded. The ID and tags are reserved when the write is sent, so two pending registrations cannot conflict. */
 #include "registry/private.h"
 
 #include <inttypes.h>
@@ -28,8 +28,8 @@ static int check_lease(const struct registry_options *o, uint32_t lease_ms, stru
     return err_set(e, ERR_BADARG, "invalid TTL %s: expected %s to %s", duration_format(lease_ms, given), min, max);
 }
 
-/* What is there as long as its key in etcd is made for that key alone. Others may repeat what LIST has shown, and
- * nothing more. */
+/* Only the etcd importer may set META_ETCD_KEY, which makes the instance's lifetime depend on that key. Other clients
+ * may only repeat an imported registration unchanged. */
 static int check_mark(const struct registry *r, const struct event *ev, struct err *e)
 {
     const struct description *desc = ev->u.reg.desc;
@@ -44,14 +44,14 @@ static int check_mark(const struct registry *r, const struct event *ev, struct e
                    META_ETCD_KEY);
 }
 
-/* Is another instance there, or on its way, whose id is this tag? */
+/* Returns whether `tag` is the ID of another registered or pending instance of the service. */
 static bool is_id_taken(const struct entry *e, const char *tag)
 {
     const struct entry *other = entry_find(service_of(e), tag);
     return other != NULL && other != e && (entry_is_registered(other) || other->busy != NULL);
 }
 
-/* A name of ours stands for instances. One whose host is such a name would be where it is itself. */
+/* Rejects a host name in one of this server's own domains, because resolving it could lead back to the instance. */
 static int check_host(const struct registry *r, const struct description *desc, struct err *x)
 {
     struct dns_name name;
@@ -91,14 +91,14 @@ int check_clashes(const struct registry *r, const struct entry *e, const struct 
     return check_host(r, desc, x);
 }
 
-/* ── checks that stay, checks that come ── */
+/* ── preserving check state across re-registration ── */
 
 static struct description *owner_for(const struct entry *e, struct description *desc)
 {
     return desc->n_checks > 0 ? desc : service_of(e)->check_owner;
 }
 
-/* Of the checks that the entry has, the one of this text. */
+/* Returns the state of the entry's check that has the same text as `spec`, or NULL. */
 static struct check_state *same_check(const struct entry *e, const struct check_spec *spec)
 {
     for (size_t i = 0; i < instance_n_checks(&e->pub); i++)
@@ -115,14 +115,14 @@ static bool has_same_checks(const struct description *a, const struct descriptio
     return a->n_checks == b->n_checks;
 }
 
-/* The state that an entry would have with this description now. */
+/* Returns the state that the entry would have if `desc` were installed now. */
 static enum instance_state state_with(const struct entry *e, struct description *desc, uint64_t now_ms)
 {
     const struct description *owner = owner_for(e, desc);
     enum instance_state state = STATE_PASSING;
     if (e->pub.is_draining)
         return STATE_DRAINING;
-    if (e->pub.owner != NULL && owner != NULL) /* who knows how its checks are */
+    if (e->pub.owner != NULL && owner != NULL) /* Another node runs the checks, so they have no local state. */
         return e->pub.state <= STATE_CRITICAL && has_same_checks(e->pub.desc, desc) ? e->pub.state : STATE_STARTING;
     for (size_t i = 0; owner != NULL && i < owner->n_checks; i++) {
         const struct check_state *kept = same_check(e, &owner->more->checks[i]);
@@ -134,7 +134,7 @@ static enum instance_state state_with(const struct entry *e, struct description 
     return owner != NULL && entry_is_held(e, now_ms) ? STATE_HELD : state;
 }
 
-/* Do results of probes that run now still say something about the instance? */
+/* Returns whether the endpoint and checks are unchanged, so that the results of running probes remain valid. */
 static bool is_same_target(const struct entry *e, const struct description *desc, const struct description *owner)
 {
     const struct description *old = e->pub.desc;
@@ -154,14 +154,14 @@ void entry_enlist(struct registry *r, struct entry *e, uint64_t now_ms)
     list_push(&e->pub.service->ordered, &e->pub.link);
 }
 
-/* What the new checks begin with: the memory of those of the same text, or nothing. */
+/* Initializes the new checks. A check whose text is unchanged inherits its previous state. */
 static void begin_checks(const struct entry *e, struct instance_checks *checks, uint64_t now_ms)
 {
     for (size_t i = 0; i < checks->n; i++) {
         struct check_state *kept = same_check(e, &checks->specs[i]);
         if (kept != NULL) {
             checks->states[i] = *kept;
-            kept->output = NULL; /* has moved */
+            kept->output = NULL; /* The new state now owns the string. */
         } else {
             check_begin(&checks->states[i], &checks->specs[i], now_ms);
         }
@@ -186,7 +186,7 @@ void entry_install(struct registry *r, struct entry *e, struct description *desc
     resolved_follow(r, e, r->dead_desc);
 }
 
-/* ── the request ── */
+/* ── request handling ── */
 
 int entry_make_room(struct registry *r, const char *service, const char *id, struct entry **out, struct err *x)
 {
@@ -280,7 +280,7 @@ static void renew_same(struct registry *r, struct op *op, uint64_t now_ms, struc
     op_free(r, op);
 }
 
-/* Room and tags are taken now, so that applying cannot fail and others see the tags. */
+/* Allocating check state and counting tags now means that the commit cannot fail and other requests see the tags. */
 int put_prepare(struct registry *r, struct op *op, uint64_t now_ms)
 {
     struct entry *e = op->entry;
@@ -335,7 +335,7 @@ int register_start(struct registry *r, struct op *op, uint64_t now_ms, struct ef
     struct err x = {0};
     int rc = 0;
     if (e->is_placed && !e->is_place_due && description_is_same_but_lease(e->pub.desc, op->desc)) {
-        renew_same(r, op, now_ms, out); /* who keeps it registered need not know of the file */
+        renew_same(r, op, now_ms, out); /* The client need not know that a file also defines the instance. */
         return 0;
     }
     if (placement_refuses(r, op, out)) {
@@ -348,8 +348,9 @@ int register_start(struct registry *r, struct op *op, uint64_t now_ms, struct ef
     else if (!entry_is_registered(e) && e->pub.deadline_ms > now_ms)
         rc = err_set(&x, ERR_UNAVAILABLE, "id \"%s\" is blocked from re-registering for %" PRIu64 "s more",
                      op->desc->id, (e->pub.deadline_ms - now_ms + 999) / 1000);
+    /* An identical stored registration is a renewal. A static instance whose file was removed needs a write. */
     else if (entry_is_registered(e) && !e->is_placed && e->pub.state != STATE_LOST &&
-             description_is_same(e->pub.desc, op->desc)) { /* in the store, and not on its way out with its file */
+             description_is_same(e->pub.desc, op->desc)) {
         renew_same(r, op, now_ms, out);
         return 0;
     } else {
@@ -380,7 +381,7 @@ void put_apply(struct registry *r, struct op *op, const struct store_news *news,
     bool is_same = old_desc != NULL && description_is_same(old_desc, op->desc);
     if (old_desc != NULL)
         tags_remove(r, service_of(e), old_desc);
-    op->has_tags = false; /* the entry's from now on */
+    op->has_tags = false; /* The tag references now belong to the entry. */
     entry_install(r, e, op->desc, op->checks, now_ms);
     op->checks = NULL;
     if (old_desc == NULL)
@@ -389,10 +390,10 @@ void put_apply(struct registry *r, struct op *op, const struct store_news *news,
     if (op->cause == OP_REGISTER)
         entry_tie(r, e, &op->tie);
     else if (tie_is_closed(e->tie))
-        entry_untie(r, e); /* as lease_renew does: it was still to be cut */
+        entry_untie(r, e); /* As in lease_renew, a closed session must not shorten the new lease. */
     e->retry_ms = 0;
     e->is_unsaved = false;
-    e->is_placed = op->cause == OP_PLACE; /* any other put is in the store */
+    e->is_placed = op->cause == OP_PLACE; /* All other registrations are in the store. */
     entry_set_state(r, e, op->state);
     revision_grow(r, news->revision);
     change_add(r, out, e,

@@ -1,14 +1,14 @@
-/* The registry itself: its making, its step, and reading it.
+/* Registry creation, event dispatch, restoring from a store, and lookups.
  *
- * registry_step only finds the function of the event; each subject has a file: register.c, lease.c, session.c,
- * checks.c, state.c, removal.c; op.c joins them with the store. private.h tells how an entry lives. */
+ * The event handlers are in register.c, lease.c, session.c, checks.c, state.c and removal.c, and op.c connects them to
+ * the store. private.h describes the life cycle of an entry. */
 #include "registry/private.h"
 
 #include <stdlib.h>
 
 #include "base/must.h"
 
-/* ── life ── */
+/* ── creation and destruction ── */
 
 void registry_bury(struct registry *r)
 {
@@ -36,7 +36,7 @@ int registry_new(const struct registry_options *o, const struct service_policy *
     r->defaults = *policy;
     r->defaults.check = NULL;
     r->revision = first_revision;
-    r->is_paused = r->has_gap = o->is_shared; /* until the first copy is complete */
+    r->is_paused = r->has_gap = o->is_shared; /* A cluster node starts paused until its replica is loaded. */
     r->key = key;
     list_init(&r->order);
     list_init(&r->closing);
@@ -73,7 +73,7 @@ static void free_entry_and_ops(struct registry *r, struct entry *e)
 
 static void free_entries(struct registry *r)
 {
-    if (r->instances.buckets == NULL) /* never came to be */
+    if (r->instances.buckets == NULL) /* The map was never initialized. */
         return;
     MAP_FOR_EACH_SAFE (struct instance, instance, &r->instances, node)
         free_entry_and_ops(r, entry_of(instance));
@@ -102,7 +102,7 @@ void registry_free(struct registry *r)
     free(r);
 }
 
-/* ── the step ── */
+/* ── event dispatch ── */
 
 void reply_missed(struct registry *r, const struct event *ev, struct effects *out)
 {
@@ -110,13 +110,13 @@ void reply_missed(struct registry *r, const struct event *ev, struct effects *ou
     if (service_name_check(ev->service, &x) != 0 || instance_id_check(ev->id, &x) != 0)
         reply_err(r, out, ev->request, &x);
     else if (ev->type == EVENT_DEREGISTER)
-        reply_ok(r, out, ev->request); /* removed = false */
+        reply_ok(r, out, ev->request); /* Deregistering an unknown instance succeeds with removed = false. */
     else
         reply_error(r, out, ev->request, ERR_NOLEASE, "no instance \"%s\" of service \"%s\"; register again", ev->id,
                     ev->service);
 }
 
-/* What the op needs of the event. */
+/* Copies the request's arguments from the event to the operation. */
 static int take_words(struct op *op, const struct event *ev)
 {
     op->is_passed = ev->is_passed;
@@ -152,7 +152,7 @@ int request_submit(struct registry *r, const struct event *ev, enum op_cause cau
     return rc;
 }
 
-/* DEREGISTER, DRAIN, REPORT: writes to an instance that should be there. */
+/* Handles DEREGISTER, DRAIN and REPORT, which modify an existing instance. */
 static int write_event(struct registry *r, const struct event *ev, uint64_t now_ms, struct effects *out)
 {
     static const enum op_cause causes[] = {
@@ -192,9 +192,9 @@ int registry_step(struct registry *r, const struct event *ev, uint64_t now_ms, s
     return 0;
 }
 
-/* ── what a store holds ── */
+/* ── restoring from a store ── */
 
-/* Who was served a short while ago is served until its checks say otherwise: a restart takes nobody out of DNS. */
+/* After a short downtime, restores a saved healthy state, so that a restart does not remove the instance from DNS. */
 static void presume(const struct registry *r, struct entry *e, const struct store_record *rec)
 {
     uint32_t lease_ms = e->pub.desc->lease_ms != 0 ? e->pub.desc->lease_ms : r->options.lease_default_ms;
@@ -230,7 +230,7 @@ static int restore_entry(struct registry *r, struct entry *e, const struct store
 
 static void restore_hold(struct registry *r, struct entry *e, uint64_t hold_ms, uint64_t now_ms)
 {
-    uint64_t max_ms = r->options.lease_max_ms; /* as DEREGISTER has it, whatever the disk says */
+    uint64_t max_ms = r->options.lease_max_ms; /* Apply DEREGISTER's limit on HOLD to the stored value too. */
     e->pub.deadline_ms = now_ms + (hold_ms < max_ms ? hold_ms : max_ms);
     entry_arm(r, e, now_ms);
 }
@@ -268,7 +268,7 @@ int registry_presume(struct registry *r, const struct store_record *note, uint64
     return entry_settle(r, e, NULL, now_ms, out);
 }
 
-/* ── reading ── */
+/* ── accessors ── */
 
 uint64_t registry_next_ms(const struct registry *r)
 {

@@ -1,11 +1,9 @@
-/* Instances that leave: DEREGISTER, the end of a lease, critical for longer than `remove`.
+/* Removes instances on DEREGISTER, on lease expiry, and when a check stays critical for longer than `remove=`. After
+ * the store commits the delete, delete_apply unregisters the instance and blocks re-registration if HOLD was given.
  *
- * The happy path: the delete is proposed, the store takes it, delete_apply takes the instance out and leaves a hold on
- * its id if one was asked for.
- *
- * What can go wrong: the store refuses. A DEREGISTER is then refused too. The end of a lease cannot be refused: the
- * instance becomes `lost`, if a guard has not made it so before (guard.c), is served no more, and the delete is tried
- * again each second; a RENEW or REGISTER meanwhile brings it back. */
+ * If the delete fails, a DEREGISTER is rejected. An expired instance instead becomes `lost`, unless it already is
+ * (protection.c), and is no longer served. The delete is then retried every second, and a RENEW or REGISTER in the
+ * meantime restores the instance. */
 #include "registry/private.h"
 
 int deregister_start(struct registry *r, struct op *op, uint64_t now_ms, struct effects *out)
@@ -18,12 +16,12 @@ int deregister_start(struct registry *r, struct op *op, uint64_t now_ms, struct 
         op_persist(r, op, STORE_DELETE, out);
         return 0;
     }
-    reply_ok(r, out, op->request); /* removed = false */
+    reply_ok(r, out, op->request); /* Deregistering an unknown instance succeeds with removed = false. */
     op_free(r, op);
     return 0;
 }
 
-/* The store did not take the delete. */
+/* Handles a delete that the store failed to commit. */
 static void delete_failed(struct registry *r, struct op *op, uint64_t now_ms, struct effects *out)
 {
     struct entry *e = op->entry;
@@ -71,7 +69,8 @@ void entry_leave(struct registry *r, struct entry *e, enum change_kind kind, uin
     enum instance_state old = e->pub.state;
     struct description *desc = e->pub.desc;
     uninstall(r, e);
-    guard_follow(r, service_of(e), false, now_ms, out); /* before the effect after which the service may be gone */
+    /* This must precede the removal effect, which may announce that the service no longer exists. */
+    guard_follow(r, service_of(e), false, now_ms, out);
     struct effect *at = change_add(r, out, e, kind, old);
     at->u.change.old_desc = desc;
     at->u.change.gone = true;

@@ -1,19 +1,17 @@
-/* What the store tells by itself where several nodes share it: writes of other nodes, instances without an owner, and
- * whether this node may promise anything.
+/* Handles unsolicited updates from a cluster store: writes by other nodes, orphaned instances, and pauses.
  *
- * The happy path: a copy comes for each write, in the order of their revisions, and replaces what was known of its id,
- * at once. An instance of another owner has no deadline, session or checks here; one that becomes this node's gets a
- * full lease, and keeps its last known state until its checks say otherwise.
+ * Replicated writes arrive in revision order and immediately replace the local record. An instance that another node
+ * owns has no local deadline, session or checks. When this node becomes the owner, the instance gets a full lease and
+ * keeps its last known state until the local checks change it.
  *
- * What can go wrong:
- * - A write of this node is on its way for the same id. It was decided from what is no longer true, so the store
- *   refuses it: the request is decided again, and what the registry wanted by itself it looks at anew.
- * - This node may be behind: the registry pauses. Requests are refused and no timer fires, so nothing ends; checks go
- *   on, and what they say is proposed later. Afterwards each lease that would end soon lasts for half of its time from
- *   then on, because nobody could renew it. entry_outlast sees to that when a timer fires, not for a million entries at
- *   once.
- * - Copies do not come in order: the first ones, and those that make up for lost news. They are told to nobody one by
- *   one; whoever follows the changes starts over when that is over (EFFECT_GAP). */
+ * Special cases:
+ * - A local write for the same ID is in flight. It was based on an old revision, so the store rejects it and the
+ *   operation is evaluated again.
+ * - The replica may be stale. The registry pauses: it rejects requests and runs no timers. Checks continue, and their
+ *   results are written later. Clients cannot renew during the pause, so afterwards every lease lasts for at least half
+ *   its duration. entry_extend_after_pause applies this when a timer fires, to avoid scanning all entries.
+ * - Records arrive out of order, during the initial load or a full resync. They are not reported individually;
+ *   EFFECT_GAP makes watchers resynchronize afterwards. */
 #include "registry/private.h"
 
 #include "base/must.h"
@@ -27,7 +25,7 @@ void entry_own(struct entry *e, struct owner *owner)
     e->pub.owner = owner;
 }
 
-/* ── the history of changes ── */
+/* ── change history ── */
 
 void shared_revision(struct registry *r, uint64_t revision)
 {
@@ -37,14 +35,14 @@ void shared_revision(struct registry *r, uint64_t revision)
         r->has_gap = true;
 }
 
-/* The revision of its own makes sure that who has seen the one before starts over, too. */
+/* The gap gets a revision of its own, so that even watchers that have seen the latest revision resynchronize. */
 static void close_gap(struct registry *r, struct effects *out)
 {
     r->has_gap = false;
     effects_add(out, EFFECT_GAP)->u.gap.revision = ++r->revision;
 }
 
-/* Another owner alone is no change to anybody but the checks. */
+/* Returns whether watchers should see a change. A mere change of the owning node affects only health checking. */
 static bool is_visible(const struct effect *x)
 {
     return x->u.change.kind != CHANGE_STATE || x->u.change.old_state != x->u.change.new_state;
@@ -59,15 +57,15 @@ void shared_tell(struct registry *r, struct effects *out, size_t from)
         close_gap(r, out);
 }
 
-/* ── copies ── */
+/* ── replicated writes ── */
 
-/* What a copy needs, taken before anything changes. */
+/* A replicated write, with the resources that were allocated before applying it. */
 struct replica_update {
     const struct store_record *rec;
     struct entry *entry;
-    bool is_same;                   /* the description is the one that is there */
-    bool is_begun;                  /* the instance is this node's from now on, or has become another one */
-    struct instance_checks *checks; /* room, if is_begun */
+    bool is_same;                   /* The instance spec is unchanged. */
+    bool is_begun;                  /* A local lease starts: the instance is newly owned, replaced or revived. */
+    struct instance_checks *checks; /* Preallocated check state, if starts_lease is set. */
 };
 
 static void describe(struct registry *r, const struct replica_update *c, uint64_t now_ms)
@@ -84,7 +82,7 @@ static void describe(struct registry *r, const struct replica_update *c, uint64_
     }
 }
 
-/* Another node keeps the lease, or it begins here, or it goes on as it was. */
+/* Updates the owner. Drops the local lease and checks for a remote owner, or starts a local lease if required. */
 static void change_owner(struct registry *r, const struct replica_update *c, uint64_t now_ms)
 {
     struct entry *e = c->entry;
@@ -124,12 +122,12 @@ static void copy_apply(struct registry *r, const struct replica_update *c, uint6
     struct entry *e = c->entry;
     const struct store_record *rec = c->rec;
     size_t from = out->n;
-    bool is_newer = rec->revision > e->pub.revision; /* else its owner alone is news */
+    bool is_newer = rec->revision > e->pub.revision; /* Otherwise only the owning node has changed. */
     if (is_newer)
         shared_revision(r, rec->revision);
     if (rec->desc != NULL)
         copy_instance(r, c, now_ms, out);
-    else if (entry_is_registered(e)) /* only DEREGISTER leaves a hold */
+    else if (entry_is_registered(e)) /* A record with hold_ms can only come from DEREGISTER. */
         entry_leave(r, e, rec->hold_ms > 0 ? CHANGE_DEREGISTERED : (enum change_kind)rec->reason, now_ms, out);
     if (rec->desc == NULL)
         e->pub.deadline_ms = rec->hold_ms > 0 ? now_ms + rec->hold_ms : 0;
@@ -140,7 +138,7 @@ static void copy_apply(struct registry *r, const struct replica_update *c, uint6
     shared_tell(r, out, from);
 }
 
-/* All that it needs, or ERR_NOMEM and nothing has changed. */
+/* Allocates everything needed to apply a replicated write. On ERR_NOMEM nothing changes. */
 static int copy_prepare(struct registry *r, struct entry *e, const struct store_record *rec, struct replica_update *out)
 {
     const struct instance *i = &e->pub;
@@ -158,7 +156,8 @@ static int copy_prepare(struct registry *r, struct entry *e, const struct store_
     return rc;
 }
 
-/* The write of this entry that the store refuses, because a newer copy is there; NULL: there is none. */
+/* Cancels and returns the entry's in-flight write, which conflicts with a newer replicated one. Returns NULL if
+ * none. */
 static struct op *overtaken(struct registry *r, struct entry *e)
 {
     struct op *op = e->busy;
@@ -168,7 +167,7 @@ static struct op *overtaken(struct registry *r, struct entry *e)
     return op;
 }
 
-/* A new copy of all tells mostly this. */
+/* Returns whether the record has already been applied, as most have during a full resync. */
 static bool is_known(const struct entry *e, const struct store_record *rec)
 {
     uint64_t revision = e->pub.revision;
@@ -183,14 +182,14 @@ static int copied(struct registry *r, const struct store_record *rec, uint64_t n
         return 0;
     if (rec->desc == NULL && rec->hold_ms == 0 && (e == NULL || e->pub.revision == 0)) {
         r->revision = rec->revision > r->revision ? rec->revision : r->revision;
-        return 0; /* nothing was there, for all that is known here */
+        return 0; /* The deleted instance was not in the local replica. */
     }
     size_t n = e != NULL && e->busy != NULL ? e->busy->n_waiting + 1 : 0;
     int rc = effects_reserve(out, START_EFFECTS * (n + 2), n);
     if (rc == 0 && e == NULL)
         rc = entry_expect(r, rec->service, rec->id, &e);
     if (rc != 0)
-        return rc == ERR_BADARG ? 0 : rc; /* no name of ours */
+        return rc == ERR_BADARG ? 0 : rc; /* Ignore records with invalid names. */
     rc = copy_prepare(r, e, rec, &copy);
     if (rc != 0) {
         entry_discard_if_unused(r, e);
@@ -205,7 +204,7 @@ static int copied(struct registry *r, const struct store_record *rec, uint64_t n
     return 0;
 }
 
-/* ── instances without an owner ── */
+/* ── orphaned instances ── */
 
 static int orphaned(struct registry *r, const struct store_record *rec, uint64_t now_ms, struct effects *out)
 {
@@ -214,7 +213,7 @@ static int orphaned(struct registry *r, const struct store_record *rec, uint64_t
     int rc = effects_reserve(out, 2 * START_EFFECTS, 1);
     if (rc != 0 || e == NULL || !entry_is_registered(e))
         return rc;
-    if (e->pub.owner == NULL) { /* the store has lost it */
+    if (e->pub.owner == NULL) { /* This node owns the instance, but the store has lost it. Write it again. */
         e->pub.revision = 0;
         e->is_unsaved = true;
         entry_settle(r, e, NULL, now_ms, out);
@@ -232,7 +231,7 @@ static int orphaned(struct registry *r, const struct store_record *rec, uint64_t
 
 /* ── pauses ── */
 
-/* What failed meanwhile was not seen one by one, so the guards look at what is there. */
+/* Ends a pause. A resync may have hidden individual failures, so protection mode is reevaluated for every service. */
 static int resumed(struct registry *r, uint64_t now_ms, struct effects *out)
 {
     int rc = effects_reserve(out, r->has_gap ? r->services.len + 1 : 0, 0);

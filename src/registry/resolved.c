@@ -1,12 +1,10 @@
-/* Instances that were registered by the name of their host.
+/* Stores the resolved addresses of instances that were registered by host name.
  *
- * What the name stands for is no part of the description and is in no store: each node finds out by itself, and the
- * caller tells it by EVENT_RESOLVED. While it stands for nothing the instance is not served, whatever its state. The
- * publisher follows by CHANGE_RESOLVED, which is quiet: nothing that others know of the instance has changed, and no
- * revision grows.
+ * The addresses are not part of the spec and are not persisted. Each node resolves the name itself and submits
+ * EVENT_RESOLVED, again if memory ran out. An instance without addresses is not served, regardless of its state.
+ * CHANGE_RESOLVED informs the publisher, but it does not advance the revision or reach watchers.
  *
- * Few have one, so it lies beside the instance, as placements do. What can go wrong is memory: the event is fed
- * again. */
+ * Few instances use a host name, so the addresses are in a separate map instead of in the entry. */
 #include "registry/private.h"
 
 #include <stdlib.h>
@@ -15,7 +13,7 @@
 #include "base/hash.h"
 
 struct resolved {
-    struct map_node node; /* in registry->resolved, by entry */
+    struct map_node node; /* In registry->resolved, keyed by entry. */
     const struct entry *entry;
     struct host_addresses addresses;
 };
@@ -61,7 +59,7 @@ int resolved_event(struct registry *r, const struct event *ev, uint64_t now_ms, 
     struct resolved *x;
     bool is_unresolved = !host_addresses_has_any(ev->u.resolved);
     if (e == NULL || !entry_is_registered(e) || !e->pub.desc->has_host || (is_unresolved && e->pub.is_unresolved))
-        return 0; /* it went meanwhile, or nothing is new */
+        return 0; /* The instance was removed or replaced, or is still unresolved. */
     int rc = effects_reserve(out, 2, 0);
     if (rc == 0)
         rc = find_or_make(r, e, &x);

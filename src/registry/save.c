@@ -1,4 +1,4 @@
-/* The registry as a store would hold it, for a process that goes on with it. */
+/* Exports the registry as store operations, so that a new process can take it over. */
 #include "registry/private.h"
 
 static int save_instance(const struct registry *r, const struct instance *i,
@@ -16,7 +16,7 @@ static int save_instance(const struct registry *r, const struct instance *i,
     return each(&op, arg);
 }
 
-/* Ids that a HOLD keeps. */
+/* Exports the IDs whose re-registration is blocked by DEREGISTER with HOLD. */
 static int save_holds(const struct registry *r, uint64_t now_ms, int (*each)(const struct store_op *op, void *arg),
                       void *arg)
 {
@@ -50,7 +50,8 @@ uint64_t registry_left_ms(const struct registry *r, struct instance *i, uint64_t
     uint64_t grace_ms = r->options.session_grace_ms;
     if (i->deadline_ms == UINT64_MAX)
         return UINT64_MAX;
-    bool is_tied = CONTAINER_OF(i, struct entry, pub)->tie != NULL; /* to a connection that is about to end */
+    /* A lease that is bound to a session gets only the grace period, because its connection is about to close. */
+    bool is_tied = CONTAINER_OF(i, struct entry, pub)->tie != NULL;
     return is_tied || i->deadline_ms < now_ms + grace_ms ? grace_ms : i->deadline_ms - now_ms;
 }
 

@@ -1,6 +1,6 @@
-/* Services and entries: finding them by name in any spelling, making them, counting them, discarding them.
+/* Looks up, creates, counts and discards services and entries.
  *
- * What is discarded is only freed by the next step, because the effects of this one may point to it. */
+ * Discarded objects are not freed until the next step, because effects of the current step may point to them. */
 #include "registry/private.h"
 
 #include <stdlib.h>
@@ -107,8 +107,8 @@ void service_discard_if_unused(struct registry *r, struct service_entry *s)
 
 /* ── entries ── */
 
-/* All instances are in one map, by service and id: a renewal then touches the instance and not, on its way to it, a map
- * of the service. The hash of the service's name is the key for hashing its ids. */
+/* All instances are in one map, keyed by service and ID, which saves a renewal the lookup of a per-service map. The
+ * hash of the service name seeds the hash of the ID. */
 static uint64_t id_hash(uint64_t service_hash, const char *folded, size_t len)
 {
     return hash_bytes(folded, len, service_hash);
@@ -145,12 +145,12 @@ void entry_prefetch(const struct registry *r, uint64_t hash)
         return;
     struct entry *e = entry_of(CONTAINER_OF(n, struct instance, node));
     __builtin_prefetch(e->pub.desc);
-    __builtin_prefetch(&e->pub.revision); /* the lines of the entry behind the one with the node */
+    __builtin_prefetch(&e->pub.revision); /* Fetch the entry's remaining cache lines. */
     __builtin_prefetch(&e->busy);
     __builtin_prefetch(e->folded);
 }
 
-/* Most give a name as it is folded. */
+/* Compares `name` with a normalized name. Most clients send names already normalized, so that is tried first. */
 static bool is_named(const char *folded, const char *name)
 {
     char other[FOLDED_MAX];
@@ -165,7 +165,7 @@ struct entry *entry_lookup(const struct registry *r, const char *service, const 
         return NULL;
     MAP_FOR_EACH_HASH (struct instance, instance, &r->instances, node, hash) {
         struct entry *e = entry_of(instance);
-        __builtin_prefetch(e->pub.desc); /* the lease that a renewal needs, while the names are compared */
+        __builtin_prefetch(e->pub.desc); /* Fetch the lease duration while the names are compared. */
         if (is_named(e->folded, id) && is_named(e->pub.service->folded, service))
             return e;
     }
@@ -231,7 +231,7 @@ void entry_free(struct entry *e)
     free(e);
 }
 
-/* One that only held ids has its place from before; walks want newcomers last. */
+/* A service that had only blocked IDs still has its old list position, but cursors expect new services at the end. */
 void service_begins(struct registry *r, struct service_entry *s)
 {
     cursors_leave(r, &s->link);
@@ -239,7 +239,7 @@ void service_begins(struct registry *r, struct service_entry *s)
     list_push(&r->order, &s->link);
 }
 
-/* STATE_NONE is the state of all that is not registered; entering or leaving it counts the instance in or out. */
+/* Updates the counts of served instances after the entry's state or address resolution has changed. */
 static void count_served(struct registry *r, struct entry *e, bool was_served)
 {
     e->pub.service->n_served += (uint32_t)instance_passes(&e->pub) - (uint32_t)was_served;
@@ -276,7 +276,7 @@ void entry_set_state(struct registry *r, struct entry *e, enum instance_state st
         service_begins(r, service_of(e));
 }
 
-/* ── tags: an id may not equal a tag of its service, so the service counts its tags ── */
+/* ── tag reference counts, used to reject an instance ID that equals a tag of its service ── */
 
 static struct tag_ref *tag_find(const struct service_entry *s, const char *folded, uint64_t hash)
 {

@@ -1,11 +1,11 @@
-/* Sessions: instances that die soon after the connection that registered them.
+/* Sessions make instances expire soon after the connection that registered them closes.
  *
- * The happy path: the first REGISTER with SESSION makes the session, each committed one ties its instance to it, the
- * end of the connection cuts the leases of all of them to the grace.
+ * The first REGISTER with SESSION creates the session, and each committed one binds its instance to it. When the
+ * connection closes, the leases of these instances are shortened to the session grace period.
  *
- * What can go wrong: the connection ends while its registrations are on their way: their ties belong to a closed
- * session by then, and they are cut when they are applied. The connection owns very many: they are cut in slices, by
- * the steps of EVENT_TIME that follow; who renews before its turn comes has renewed after the end, and is not cut. */
+ * A registration that is still pending at the close is shortened when it commits. A session with many instances is
+ * processed in batches by later EVENT_TIME steps. An instance that is renewed before its batch was renewed after the
+ * close, so it keeps its full lease. */
 #include "registry/private.h"
 
 #include <stdlib.h>
@@ -63,7 +63,7 @@ void tie_free(struct registry *r, struct tie *t)
     struct session *s = t->session;
     list_remove(&t->link);
     if (list_is_empty(&s->ties))
-        list_remove(&s->link); /* nobody is left to be cut, though ops may still have ties */
+        list_remove(&s->link); /* No leases remain to shorten, but pending operations may have bindings. */
     free(t);
     must(s->n_ties > 0);
     if (--s->n_ties > 0)
@@ -90,7 +90,7 @@ void entry_tie(struct registry *r, struct entry *e, struct tie **t)
     list_push(&e->tie->session->ties, &e->tie->link);
 }
 
-/* ── the end of a connection ── */
+/* ── closing sessions ── */
 
 static void cut(struct registry *r, struct entry *e, uint64_t cut_ms, uint64_t now_ms, struct effects *out)
 {
@@ -131,6 +131,6 @@ int session_closed_event(struct registry *r, const struct event *ev, uint64_t no
     if (!list_is_empty(&s->ties))
         list_push(&r->closing, &s->link);
     rc = sessions_cut(r, r->options.expiry_slice, now_ms, out);
-    must(rc >= 0); /* there is room for one, and the rest can wait */
+    must(rc >= 0); /* One effect was reserved above, and later steps handle any remaining leases. */
     return 0;
 }

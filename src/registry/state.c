@@ -1,16 +1,15 @@
-/* Changes of state alone: DRAIN, and what the checks decide.
+/* State changes from DRAIN and from health checks. The new state is written to the store, and state_apply makes it
+ * visible.
  *
- * The happy path: the new state is proposed, the store keeps it, state_apply makes it visible.
- *
- * What can go wrong: the store refuses. A DRAIN is then refused too. What the checks say cannot be refused: it is
- * applied, and the store is offered the state again each second until it takes it. */
+ * If the write fails, a DRAIN is rejected. A health change is applied regardless, and its write is retried every
+ * second. */
 #include "registry/private.h"
 
-/* Beyond the TTL: caches that count in whole seconds, as nginx's, use an answer for up to one more, and who used it in
- * the last moment is still on the way. */
+/* Safety margin added to the TTL when draining: one second for caches that count whole seconds, such as nginx's, and
+ * one for requests that are still in flight. */
 enum { LATECOMERS_S = 2 };
 
-/* Seconds until nobody uses an answer that names the instance: the TTL of now, or a longer one from before a reload. */
+/* Returns the seconds until clients stop using cached records, allowing for a longer TTL from before a reload. */
 static uint32_t safe_s(const struct service_entry *s, uint64_t now_ms)
 {
     uint64_t old_s = s->old_ttl_until_ms > now_ms ? (s->old_ttl_until_ms - now_ms + 999) / 1000 : 0;

@@ -1,14 +1,11 @@
-/* Instances that files define.
+/* Static instances, which are defined by files.
  *
- * What a file says of an id is its placement, kept beside the entry because few have one. It is level-triggered: an
- * entry whose `is_place_due` is set compares what is there with its placement whenever it settles, and then is as the
- * file has it, or, without a placement any more, leaves.
+ * Few entries have a static definition, so definitions are in a separate map. Updates are level-triggered: while
+ * `is_static_dirty` is set, each reconciliation tries to make the entry match its definition, or to remove it if there
+ * is none. Static instances are not stored, so this normally completes at once. If memory runs out, it is retried.
  *
- * The happy path: nothing of an instance of a file is in the store, so it is installed, changed and taken away at once.
- *
- * What can go wrong: the id is registered, or held, by somebody. The file wins, for good: the store deletes its row
- * first, once a second until it does, and only then is the instance the file's; a restart in between finds one of the
- * two, never both. Memory is short: what is due stays due, at once. */
+ * A file takes precedence over a client's registration or HOLD of the same ID. The stored row is deleted first, with a
+ * retry every second, and only then does the instance become static. A restart therefore never finds both. */
 #include "registry/private.h"
 
 #include <stdlib.h>
@@ -22,7 +19,7 @@ static uint64_t placement_hash(const struct registry *r, const struct entry *e)
     return hash_mix((uint64_t)(uintptr_t)e ^ r->key, UINT64_C(0x9e3779b97f4a7c15));
 }
 
-/* NULL: no file has a say. */
+/* Returns the entry's static definition, or NULL if no file defines it. */
 static struct placement *find(const struct registry *r, const struct entry *e)
 {
     if (!e->is_placed && !e->is_place_due)
@@ -47,7 +44,7 @@ static void placement_drop(struct registry *r, struct placement *p)
 
 void placements_free(struct registry *r)
 {
-    if (r->placements.buckets == NULL) /* never came to be */
+    if (r->placements.buckets == NULL) /* The map was never initialized. */
         return;
     MAP_FOR_EACH_SAFE (struct placement, placement, &r->placements, node)
         placement_free(placement);
@@ -57,7 +54,8 @@ void placements_free(struct registry *r)
 const char *registry_file(const struct registry *r, const struct instance *i)
 {
     const struct entry *e = entry_of((struct instance *)(uintptr_t)i);
-    bool is_settled = e->is_placed && e->busy == NULL; /* else somebody registers it: its file had gone, and is back */
+    /* A pending write means that a client registered the ID while the file was temporarily missing. */
+    bool is_settled = e->is_placed && e->busy == NULL;
     const struct placement *p = is_settled ? find(r, e) : NULL;
     return p != NULL ? p->file : NULL;
 }
@@ -73,11 +71,11 @@ bool placement_refuses(struct registry *r, const struct op *op, struct effects *
     return true;
 }
 
-/* ── settling ── */
+/* ── reconciliation ── */
 
 static const struct store_news committed = {.kind = NEWS_DONE};
 
-/* Whoever registered it before has no part in it any more. */
+/* Installs a static definition, and unbinds the instance from the session of any client that registered it earlier. */
 static int install(struct registry *r, struct entry *e, struct description *desc, struct op *op, uint64_t now_ms,
                    struct effects *out)
 {
@@ -102,12 +100,13 @@ int placement_settle(struct registry *r, struct entry *e, struct op **spare, uin
     int rc = 0;
     if (!e->is_place_due || (p != NULL && has_row && e->retry_ms > now_ms))
         return 0;
-    if (p == NULL && (!e->is_placed || !entry_is_registered(e))) { /* nothing of it came to be */
+    /* The definition was removed before it took effect. */
+    if (p == NULL && (!e->is_placed || !entry_is_registered(e))) {
         e->is_placed = e->is_place_due = false;
         return 0;
     }
     if (r->dead_desc != NULL)
-        return 1; /* a step can bury one description; the timer is due at once */
+        return 1; /* A step can release only one spec. The timer retries this immediately. */
     if (*spare == NULL)
         rc = op_new(OP_PLACE, e, 0, spare);
     if (rc != 0)
@@ -132,13 +131,13 @@ int placement_settle(struct registry *r, struct entry *e, struct op **spare, uin
 
 void placement_row_deleted(struct entry *e)
 {
-    e->is_placed = true; /* as far as the store is concerned; what the file says is still due */
+    e->is_placed = true; /* The store no longer has the instance, but the definition is not yet installed. */
     e->retry_ms = 0;
     if (!entry_is_registered(e))
-        e->pub.deadline_ms = 0; /* the end of a hold */
+        e->pub.deadline_ms = 0; /* End the re-registration block. */
 }
 
-/* ── what the files say ── */
+/* ── adding and removing definitions ── */
 
 static int settle_now(struct registry *r, struct entry *e, uint64_t now_ms, struct effects *out)
 {

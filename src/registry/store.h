@@ -1,14 +1,12 @@
-/* A store keeps what was acknowledged. One table of functions per kind; one test body runs against every one.
+/* The interface of the storage backends, which hold acknowledged writes. One conformance test covers all of them.
  *
- * Commits are asynchronous: submit copies the op and returns; what became of it comes through poll, in the order of
- * submission. A store that does not hear from its disk may fail what cannot be refused (is_wish) before its turn.
- * Whoever submits polls soon after: a store may gather what was submitted until then, so that the writes of one turn
- * are one commit. A store that works on another thread calls `wake` (any thread) when there is news; the owner then
- * polls. Renewals never come here. Everything but wake happens on the control thread.
+ * Commits are asynchronous: `submit` copies the operation, and `poll` returns the results in submission order. If the
+ * disk is unresponsive, a store may fail is_forced operations ahead of that order. The caller must poll soon after
+ * submitting, because a store may batch writes into one commit until then. A threaded store calls `wake`, from any
+ * thread, when updates are ready. All other calls are on the control thread. Local renewals do not reach the store.
  *
- * A store that several nodes share (is_shared) also tells what the others write. Each instance has one owner, the node
- * that keeps its lease and runs its checks; every write is a compare-and-swap on `base`; nothing takes effect that is
- * not committed. */
+ * A cluster store (is_shared) also reports the writes of other nodes. One node owns each instance, tracks its lease and
+ * runs its checks. Every write is a compare-and-swap on `base` and takes effect only once committed. */
 #ifndef REGISTRY_STORE_H
 #define REGISTRY_STORE_H
 
@@ -23,7 +21,7 @@
 struct description;
 struct instance_checks;
 
-/* In a cluster a key that begins so may be written by every node; any other by its leader alone. */
+/* In a cluster, any node may write keys with this prefix. Only the leader may write other keys. */
 #define KEPT_BY_ALL "all/"
 static inline bool kept_is_by_all(const char *key)
 {
@@ -31,102 +29,103 @@ static inline bool kept_is_by_all(const char *key)
 }
 
 enum store_op_kind {
-    STORE_PUT, /* description, state and draining mark of one instance */
-    /* what is left is a held id, if a hold was asked for; the next put, or delete without a hold, ends that */
+    STORE_PUT, /* Writes an instance's spec, state and draining flag. */
+    /* Deletes an instance. With hold_ms, a re-registration block remains until the next put or plain delete. */
     STORE_DELETE,
-    STORE_STATE, /* state and draining mark only */
-    STORE_NOTE, /* the same of an instance that is not in the store, because a file defines it; STATE_NONE: forget it */
-    /* only of shared stores; these write nothing */
-    STORE_PASS, /* a RENEW or a REPORT for an instance of another owner: that node is asked */
-    STORE_SYNC, /* done once all that was committed before it, by anybody, has been told here */
+    STORE_STATE, /* Writes only the state and the draining flag. */
+    STORE_NOTE,  /* Saves the state and draining flag of a static instance; STATE_NONE deletes them. */
+    /* The remaining operations exist only in a cluster and write nothing. */
+    STORE_PASS, /* Proxies a RENEW or REPORT to the node that owns the instance. */
+    STORE_SYNC, /* Completes once all earlier commits of every node have been delivered here. */
 };
 
-/* Another node, as the owner of leases. The store's; lives as long as the registry. */
+/* Another cluster node that can own leases. The store owns this struct, which lives as long as the registry. */
 struct owner {
     const char *name;
-    uint64_t n_instances; /* kept by the registry */
+    uint64_t n_instances; /* Number of instances that the node owns; maintained by the registry. */
 };
 
 struct store_op {
-    uint64_t ticket; /* of the caller, comes back in the news; 0: nobody waits for it */
+    uint64_t ticket; /* Caller's ID, echoed in the result; 0 if the result is not needed. */
     enum store_op_kind kind;
-    const char *service, *id; /* as shown */
-    /* STORE_PUT, in a shared store also STORE_STATE: the store takes a reference if it keeps it past submit */
+    const char *service, *id; /* In their original spelling. */
+    /* Set for STORE_PUT and, in a cluster, STORE_STATE. The store takes a reference if it needs it after `submit`. */
     struct description *desc;
     uint8_t state; /* enum instance_state */
     bool is_draining;
-    uint64_t hold_ms;  /* STORE_DELETE: how long the id is held, 0: not */
-    bool is_wish;      /* it takes effect whatever the store says, and is offered again until it is taken */
-    uint64_t revision; /* of the registry when it was submitted: a durable store never begins below it again */
+    uint64_t hold_ms; /* For STORE_DELETE: how long to block re-registration of the ID, or 0. */
+    /* An expiry or health change, which is retried until it commits. Standalone, it applies even if the write fails. */
+    bool is_wish;
+    uint64_t revision; /* Registry revision at submission. A durable store never restarts below it. */
 
-    /* only for shared stores */
-    /* revision of what the registry knows to be there of this id, 0: nothing. If that does not hold any more nothing is
-     * written */
+    /* The remaining members are used only in a cluster. */
+    /* Expected revision of the stored record, or 0 if it must be absent. On a mismatch nothing is written. */
     uint64_t base;
-    struct owner *owner; /* of the instance as it is written; STORE_PASS: who is asked. NULL: this node */
-    uint8_t reason;      /* STORE_DELETE: enum change_kind, for the history of the others */
-    bool has_passed;     /* instance->has_passed, as it will be: the guards of all nodes count alike */
-    uint8_t status;      /* STORE_PASS: enum check_status of a REPORT; CHECK_NONE: it is a RENEW */
-    const char *note;    /* of that REPORT, or NULL */
-    /* those that have taken the instance out, for the others to know why; NULL: none have */
+    struct owner *owner; /* Lease owner to write (NULL for this node), or the target of STORE_PROXY. */
+    uint8_t reason;      /* For STORE_DELETE: the enum change_kind for the changelogs of other nodes. */
+    bool has_passed;     /* New instance->has_passed, replicated so that nodes agree on protection mode. */
+    uint8_t status;      /* For STORE_PROXY: the enum check_status of a REPORT, or CHECK_NONE for RENEW. */
+    const char *note;    /* The note of a proxied REPORT, or NULL. */
+    /* The checks of an instance that became unhealthy, so that other nodes can show the reason. Otherwise NULL. */
     const struct instance_checks *checks;
 };
 
-/* An instance, an id without one that a HOLD keeps, what STORE_NOTE left, or that there is nothing any more. */
+/* A stored record: an instance, a re-registration block (HOLD), a static instance's saved health, or a deletion. */
 struct store_record {
-    const char *service, *id; /* as shown */
-    struct description *desc; /* NULL: none of the above is an instance */
+    const char *service, *id; /* In their original spelling. */
+    struct description *desc; /* NULL unless the record is a registered instance. */
     bool is_note;
     uint8_t state;
     bool is_draining;
-    /* of a held id: what is left, > 0; a store that keeps no time gives what was asked for, a shared one 1 if it is
-     * over but still kept */
+    /* Remaining time (> 0) of a re-registration block. A store without a clock returns the original duration. A cluster
+     * store returns 1 for a block that has expired but is still stored. */
     uint64_t hold_ms;
-    uint64_t away_ms; /* since a server last used the store; UINT64_MAX: unknown */
+    uint64_t away_ms; /* Time since a server last used the store, or UINT64_MAX if unknown. */
 
-    /* only of shared stores */
-    uint64_t revision;   /* of the write that made it so */
-    struct owner *owner; /* NULL: this node */
-    uint8_t reason;      /* where there is nothing any more: enum change_kind */
-    bool has_passed;     /* as it was written */
-    const char *why;     /* what its owner's checks have said; NULL: unknown */
+    /* The remaining members are used only in a cluster. */
+    uint64_t revision;   /* Revision of the write that produced this record. */
+    struct owner *owner; /* The node that owns the lease, or NULL for this node. */
+    uint8_t reason;      /* For a deletion: its cause, as an enum change_kind. */
+    bool has_passed;     /* The value of instance->has_passed on the writing node. */
+    const char *why;     /* Check failure reported by the owning node, or NULL. */
 };
 
 enum store_news_kind {
-    NEWS_DONE,   /* the op is committed. STORE_PASS: the owner has answered, by `code`, `text` and `lease_ms` */
-    NEWS_FAILED, /* nothing of it was done. STORE_PASS: the owner cannot be reached, or may promise nothing itself */
-    /* only of shared stores */
-    NEWS_UNDECIDED, /* it may have been done, or may yet be; if so a copy will tell */
-    /* `record` is what the store holds of an id now: another node wrote it, or this one did and had given it up. A
-     * write of that id on its way with an older `base`, be it submitted before this was fed, is overtaken: it is given
-     * up on both sides, and there will be no other news of it. (One of base 0 is not, by a record of nothing) */
+    NEWS_DONE,   /* Committed. For STORE_PROXY, the owner's reply is in `code`, `text` and `lease_ms`. */
+    NEWS_FAILED, /* Nothing was written. For STORE_PROXY, the owning node is unreachable or paused. */
+    /* The remaining kinds occur only in a cluster. */
+    NEWS_UNDECIDED, /* The write may have committed or still could; if so, UPDATE_REPLICATED follows. */
+    /* `record` is the new stored value of an ID, from another node or from a write that this node had abandoned. The
+     * store and the registry both cancel any in-flight write of that ID with an older `base`, including one submitted
+     * before this update is processed, and it gets no result. A deletion does not cancel a write with base 0. */
     NEWS_COPIED,
-    /* the owner of this instance (`record`: service and id only) is gone, and this node is to take it over. If it is
-     * this node's own the store has lost it: it is to be put again. Told again while it is needed */
+    /* This node must adopt an instance whose owner has left; `record` has only the service and ID. If this node already
+     * owns it, the store has lost it and it must be written again. Repeated until resolved. */
     NEWS_ORPHANED,
-    /* others may know more than this node: it may promise nothing and end nothing. So it is at the beginning */
+    /* The replica may be stale, so this node must not acknowledge requests or expire leases. This is the initial
+     * state. */
     NEWS_PAUSED,
-    /* all that was committed is known here. Copies that are not in the order of their revisions (the first copy, and
-     * each later one that makes up for lost news) come between NEWS_PAUSED and this */
+    /* The replica is up to date. Records that are out of revision order (the initial load and full resyncs) arrive only
+     * between UPDATE_PAUSED and this update. */
     NEWS_RESUMED,
 };
 
 struct store_news {
     enum store_news_kind kind;
-    uint64_t ticket;   /* of the op; 0: none */
-    uint64_t revision; /* NEWS_DONE; 0: this store does not number changes, or the op wrote nothing */
+    uint64_t ticket;   /* Ticket of the completed operation, or 0. */
+    uint64_t revision; /* For UPDATE_DONE: the commit revision; 0 if the store has none or wrote nothing. */
     int code;          /* 0 or ERR_* */
-    uint32_t lease_ms; /* of the renewed lease; 0: permanent */
-    const char *text;  /* why, if code is not 0. Valid until the next poll, like `record` */
+    uint32_t lease_ms; /* Duration of the renewed lease, or 0 if permanent. */
+    const char *text;  /* Error message if `code` is not 0. Like `record`, valid until the next poll. */
     const struct store_record *record;
 };
 
 struct store_status {
-    uint64_t registry;          /* which one it keeps: another number after it began anew; 0: unknown */
-    const char *path;           /* NULL: none. Valid as long as the store */
-    uint64_t writes, commits;   /* since it was opened; failed ones do not count */
-    uint64_t waiting;           /* submitted, not yet completed */
-    char failing[ERR_TEXT_MAX]; /* why writes fail at present; "": they do not */
+    uint64_t registry;          /* ID of the stored registry, which changes if it is recreated; 0 if unknown. */
+    const char *path;           /* Location of the store, or NULL. Valid until the store is closed. */
+    uint64_t writes, commits;   /* Successful writes and commits since the store was opened. */
+    uint64_t waiting;           /* Operations submitted but not yet completed. */
+    char failing[ERR_TEXT_MAX]; /* The reason that writes are currently failing, or "". */
 };
 
 /* The first member of every backend's state. */
@@ -136,31 +135,33 @@ struct store {
 
 struct store_vtable {
     const char *name;
-    bool is_durable; /* what was acknowledged is there after close and open */
-    bool is_shared;  /* by several nodes */
-    /* `path` as configured, may be NULL. `wake(wake_arg)`: see above. */
+    bool is_durable; /* Acknowledged writes survive closing and reopening the store. */
+    bool is_shared;  /* The nodes of a cluster share the store. */
+    /* Opens the store at `path`, which may be NULL. It calls `wake(wake_arg)` from any thread when updates are
+     * ready. */
     int (*open)(const char *path, void (*wake)(void *), void *wake_arg, struct store **out, struct err *e);
-    void (*close)(struct store *s); /* what was submitted is committed or failed first; NULL is allowed */
-    /* Where revisions go on: above all that were given out before; 0 if the store keeps none. */
+    void (*close)(struct store *s); /* First commits or fails all pending writes. Accepts NULL. */
+    /* Returns the revision to resume from, above all that were issued before, or 0 if the store tracks none. */
     uint64_t (*revision)(const struct store *s);
-    /* Every record once, at start; a hold that is over is none. `each` returns 0 or an error that ends the walk and is
-     * returned. */
+    /* Calls `each` for every record at startup, except expired re-registration blocks. Stops at the first nonzero
+     * result and returns it. */
     int (*load)(struct store *s, int (*each)(const struct store_record *rec, void *arg), void *arg, struct err *e);
-    /* Never blocks. ERR_UNAVAILABLE or ERR_NOMEM: not taken, there will be no news of it. */
+    /* Queues an operation without blocking. After ERR_UNAVAILABLE or ERR_NOMEM, `poll` returns no result for it. */
     int (*submit)(struct store *s, const struct store_op *op);
+    /* Writes up to `cap` updates to `out` and returns their number. */
     size_t (*poll)(struct store *s, struct store_news *out, size_t cap);
-    void (*status)(struct store *s, struct store_status *out); /* NULL: there is nothing to tell */
-    /* A small value beside the registry, by key; len 0: forget it. Never blocks, and there is no news of it: it is
-     * durable with the next commit, like what was submitted before, and while the store cannot be written it tries
-     * again, with the newest value of each key. ERR_BADARG: too long; ERR_NOMEM; ERR_UNAVAILABLE: another node leads.
-     * Nothing is kept then. */
+    void (*status)(struct store *s, struct store_status *out); /* Optional; may be NULL. */
+    /* Sets a value in the auxiliary key-value state, or deletes it if `len` is 0. Does not block or produce an update.
+     * The value becomes durable with the next commit; after a failure the store retries with the latest value of each
+     * key. Returns ERR_BADARG if too long, ERR_UNAVAILABLE if another node is the leader, or ERR_NOMEM, and then stores
+     * nothing. */
     int (*keep)(struct store *s, const char *key, const void *value, size_t len);
-    /* All that is kept, in no order. A key may come again, later and newer; len 0: it is gone. Reads a file: for the
-     * start, and the end. */
+    /* Calls `each` for all key-value state, in no order. A key may recur with a newer value, and a length of 0 means
+     * deleted. This may read a file, so use it only at startup and shutdown. */
     int (*kept)(struct store *s, kept_visit *each, void *arg, struct err *e);
 };
 
-/* Done at the next poll; nothing survives. */
+/* A store without persistence. Operations complete at the next poll. */
 extern const struct store_vtable store_memory;
 
 #endif

@@ -1,13 +1,11 @@
-/* The table of followed names.
+/* Each cached host is in exactly one of four states:
  *
- * The happy path: a host is in exactly one of four places and goes round.
+ *     subscribe ──► queued (or urgent) ──due──► running ──done──► wheel, until the TTL expires ──► queued
+ *                                                  │
+ *                                                  └─ no subscribers ──► idle ──subscribe──► wheel or queue
  *
- *     follow ──► line (or `urgent`) ──due──► running ──done──► wheel, until its TTL is over ──► line
- *                                               │
- *                                               └─ nobody follows it ──► idle ──follow──► as its age says
- *
- * What can go wrong: a lookup fails; what was known stays for a while, and the pauses between attempts grow. A
- * follower may leave, or follow something else, while it is told: the host stays until all are, whoever is left. */
+ * When lookups fail, the last addresses are kept for a while and retries back off exponentially. A subscriber may
+ * unsubscribe or resubscribe from its callback, so a host is never freed until all callbacks have returned. */
 #include "resolver/cache.h"
 
 #include <stdio.h>
@@ -21,23 +19,23 @@
 
 struct host {
     struct map_node node;
-    struct wheel_entry timer; /* deadline_ms stays readable: when it is to be looked up again */
-    struct list link;         /* in hosts->urgent, ->line or ->idle */
+    struct wheel_entry timer; /* timer.deadline_ms is the time of the next lookup, even while disarmed. */
+    struct list link;         /* Entry in the cache's `urgent`, `queue` or `idle` list. */
     struct list followers;
     struct host_addresses addresses;
-    uint64_t v4_ms, v6_ms; /* when somebody told of those addresses, or that there are none */
+    uint64_t v4_ms, v6_ms; /* Time of the last definite response, positive or negative, for A and AAAA. */
     size_t n_followers;
-    uint32_t pause_ms; /* after the latest failure; 0: it did not fail */
+    uint32_t pause_ms; /* Current retry delay, or 0 if the latest lookup did not fail. */
     bool is_running, is_telling, is_idle;
     char why[HOSTS_WHY_MAX];
-    char name[]; /* lower case */
+    char name[]; /* The host name in lower case. */
 };
 
 struct hosts {
     struct map names;
     struct wheel wheel;
     struct list urgent, line;
-    struct list idle; /* the one that was left first, first */
+    struct list idle; /* Hosts without subscribers, longest unused first. */
     size_t n_idle, n_running;
     uint64_t key;
     struct hosts_counts counts;
@@ -73,7 +71,7 @@ void hosts_free(struct hosts *h)
 
 #define FOLDED_MAX (HOST_NAME_LEN_MAX + 2)
 
-/* NULL: nobody has followed it. `folded` and `hash` are for who makes it then. */
+/* Returns the cached host, or NULL. Also outputs the lower-case name and its hash, for inserting a new host. */
 static struct host *host_find(const struct hosts *h, const char *name, char folded[FOLDED_MAX], uint64_t *hash)
 {
     size_t len = strnlen(name, FOLDED_MAX - 1);
@@ -87,7 +85,7 @@ static struct host *host_find(const struct hosts *h, const char *name, char fold
     return NULL;
 }
 
-/* Finds it or makes it. NULL: no memory. */
+/* Finds or creates the host. Returns NULL if out of memory. */
 static struct host *host_get(struct hosts *h, const char *name, uint64_t now_ms)
 {
     char folded[FOLDED_MAX];
@@ -115,7 +113,7 @@ static void put_in_line(struct hosts *h, struct host *host, bool is_urgent)
     list_push(is_urgent ? &h->urgent : &h->line, &host->link);
 }
 
-/* Its last follower has gone, and no lookup runs. */
+/* Moves a host without subscribers or a running lookup to the idle list, evicting the oldest if the list is full. */
 static void retire(struct hosts *h, struct host *host)
 {
     wheel_disarm(&h->wheel, &host->timer);
@@ -131,7 +129,7 @@ static void retire(struct hosts *h, struct host *host)
     free(first);
 }
 
-/* ── followers ── */
+/* ── subscribers ── */
 
 static void count_followed(struct hosts *h, const struct host *host, int n)
 {
@@ -259,7 +257,8 @@ static void stop_running(struct hosts *h, struct host *host)
     h->n_running--;
 }
 
-/* Whether addresses that were told at `*told_ms` still hold; `lacks`: this time nobody could tell. */
+/* Returns true if a lookup was inconclusive and the old addresses are recent enough to keep. A definite result updates
+ * `*confirmed_ms`. */
 static bool holds(uint64_t *told_ms, bool lacks, uint64_t now_ms)
 {
     if (!lacks)
@@ -267,7 +266,7 @@ static bool holds(uint64_t *told_ms, bool lacks, uint64_t now_ms)
     return lacks && now_ms - *told_ms < HOSTS_KEPT_MS;
 }
 
-/* What is known of a host after a lookup. Returns whether its addresses are others. */
+/* Stores a lookup result and computes the time of the next lookup. Returns true if the addresses changed. */
 static bool take_answer(struct host *host, const struct host_answer *a, uint64_t now_ms)
 {
     struct host_addresses before = host->addresses;
@@ -307,7 +306,7 @@ void hosts_again(struct hosts *h, struct host *host)
         put_in_line(h, host, true);
 }
 
-/* ── from one server to the next ── */
+/* ── transfer to a new server process ── */
 
 struct host *hosts_each(const struct hosts *h, const struct host *after)
 {
@@ -322,7 +321,7 @@ const struct host_addresses *hosts_known(const struct host *host)
     return &host->addresses;
 }
 
-/* The lookup that is due goes on: if it fails these hold, as if it had been the second one. */
+/* The pending lookup still runs. If it fails, the restored addresses are kept like those of an earlier lookup. */
 void hosts_learn(struct hosts *h, const char *name, const struct host_addresses *a, uint64_t now_ms)
 {
     char folded[FOLDED_MAX];

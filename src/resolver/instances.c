@@ -1,9 +1,9 @@
-/* A resident for each instance with a host name, found by its instance.
+/* Keeps one entry per instance that has a host name, keyed by the instance pointer.
  *
- * The happy path: hosts tells all residents of a name that its addresses are others. That may be a hundred thousand, so
- * each only joins the list of those that have news, from which the core takes as many in a turn as it has time for.
+ * An address change may affect 100,000 instances, so the cache callback only adds each entry to a pending list. The
+ * core takes as many entries per event loop iteration as it has time for.
  *
- * What can go wrong is memory, as for probes: the instance is looked at again by residents_resync. */
+ * After an allocation failure, host_instances_resync creates the missing entries. */
 #include "resolver/instances.h"
 
 #include <stdlib.h>
@@ -13,12 +13,12 @@
 #include "base/map.h"
 
 struct resident {
-    struct map_node node; /* by instance */
+    struct map_node node; /* In host_instances->map, keyed by the instance pointer. */
     struct host_follower follower;
-    struct list news; /* in residents->news */
+    struct list news; /* In host_instances->pending until the registry has received the addresses. */
     struct residents *owner;
     struct instance *instance;
-    struct description *desc; /* a reference: the one whose host it follows */
+    struct description *desc; /* Counted reference to the spec whose host name is subscribed to. */
 };
 
 struct residents {
@@ -99,7 +99,7 @@ static int move_in(struct residents *r, struct instance *i, uint64_t now_ms)
     return 0;
 }
 
-/* Makes it fit the description that the instance has now. */
+/* Creates, updates or removes the subscription to match the instance's current spec. */
 static int settle(struct residents *r, struct instance *i, bool is_gone, uint64_t now_ms)
 {
     const struct description *desc = is_gone ? NULL : i->desc;

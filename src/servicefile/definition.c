@@ -39,7 +39,7 @@ int definition_input(struct decoder *d, const struct definition *def, struct des
     return rc;
 }
 
-/* Appends a value to the attribute that is the argument of its row. */
+/* Appends a value, with its source position, to the attribute identified by v->field->arg. */
 static int add_item(struct decoder *d, struct definition *def, const char *key, const struct field_value *v)
 {
     int rc = definition_add(d, def, (enum attribute_id)v->field->arg, key, v->text);
@@ -63,7 +63,7 @@ static int store_single(struct decoder *d, const struct field_value *v, void *ta
     return add_item(d, def, NULL, v);
 }
 
-/* Go's client sends a weight of 0 in a catalog registration without weights. */
+/* Consul's Go client sends a weight of 0 in a catalog registration without weights, so treat 0 as unset. */
 static int store_weight(struct decoder *d, const struct field_value *v, void *target)
 {
     return d->is_lenient && place_is_empty(&v->place) ? 0 : store_single(d, v, target);
@@ -125,7 +125,7 @@ static int store_element(struct decoder *d, struct field_value *v, struct defini
     return rc == 0 ? add_item(d, def, v->place.key, v) : rc;
 }
 
-/* The hint of a map has the form KEY=VALUE. */
+/* Reports that a list or map was expected. For a map, the example comes from the field's KEY=VALUE hint. */
 static int refuse_container(struct decoder *d, const struct field_value *v)
 {
     const char *hint = v->field->hint, *equals = strchr(hint, '=');
@@ -157,7 +157,7 @@ static int store_one(struct decoder *d, const struct field_value *v, void *targe
     return rc == 0 && value.text != NULL ? store_single(d, &value, target) : rc;
 }
 
-/* ── the tables ── */
+/* ── field tables ── */
 
 static const struct field weights_rows[] = {
     {"passing", FIELD_NUMBER, store_weight, .arg = ATTRIBUTE_WEIGHT},

@@ -10,15 +10,15 @@
 
 struct definition_check {
     const char *spec;               /* in the syntax of registry/check_spec.h */
-    const char *id, *name, *status; /* NULL if not set, and always in strict mode */
+    const char *id, *name, *status; /* NULL if not set; always NULL in strict mode */
 };
 
 /* A single attribute, or one item of a repeatable attribute. */
 struct definition_item {
     struct definition_item *next;
-    const char *key, *value;       /* as attribute_add takes them */
+    const char *key, *value;       /* the arguments for attribute_add */
     struct definition_check check; /* only for ATTRIBUTE_CHECK */
-    struct place place, parent;    /* place.up points to this copy, because the original was on the stack */
+    struct place place, parent;    /* pos.up points to `parent`, a copy, because the original was on the stack */
 };
 
 /* A zeroed struct is an empty definition. */
@@ -28,14 +28,14 @@ struct definition {
     size_t n_items;
 };
 
-/* Decodes the object at `p` into an empty definition. The places in the result are valid while `p` is. */
+/* Decodes the object at `p` into an empty definition. The positions in the result are valid as long as `p` is. */
 int definition_decode(struct decoder *d, const struct place *p, struct definition *def) MUST_CHECK;
 /* Decodes one check, which in strict mode may also be a string with a check spec. */
 int definition_decode_check(struct decoder *d, const struct place *p, struct definition_check *out) MUST_CHECK;
-/* Appends an item that has no position. The strings are not copied. */
+/* Appends an attribute value that has no position in the JSON source. The strings are not copied. */
 int definition_add(struct decoder *d, struct definition *def, enum attribute_id id, const char *key,
                    const char *value) MUST_CHECK;
-/* Allocates lists that can hold all items. */
+/* Allocates attribute lists in the decoder's arena, each large enough for all items of the definition. */
 int definition_lists(struct decoder *d, const struct definition *def, struct attribute_lists *out) MUST_CHECK;
 /* Builds the input for description_new, without a lease. */
 int definition_input(struct decoder *d, const struct definition *def, struct description_input *out) MUST_CHECK;

@@ -1,7 +1,7 @@
 /* The fields of a check definition, and their translation to a check spec (registry/check_spec.h).
  *
- * A field that affects health is either translated or refused. To support a refused one, change its row to name the
- * check type or option. Two checks are the same if their specs are equal, so options are written in table order. */
+ * A field that affects health is either translated or rejected. To support a rejected field, change its row to name the
+ * check type or option. Checks are compared by their spec strings, so options are always written in table order. */
 #include "servicefile/definition.h"
 
 #include <stdio.h>
@@ -14,7 +14,7 @@ struct check_draft {
     enum check_type type;
     const char *target; /* the spec after its scheme, or the duration of a TTL check */
     struct field_value id, check_id, name, status;
-    struct field_value options[FIELDS_MAX]; /* sorted by row */
+    struct field_value options[FIELDS_MAX]; /* in the order of check_rows */
     size_t n_options;
 };
 
@@ -91,9 +91,9 @@ static const struct field check_rows[] = {
     {"grpc", FIELD_STRING, store_target, .arg = CHECK_GRPC},
     {"ttl", FIELD_DURATION, store_target, .arg = CHECK_TTL},
 
-    /* A row without `option` changes the type to `arg`, so it must precede the options. */
+    /* A row without `option` changes the check type to `arg`, so it must precede the option rows. */
     {"grpc_use_tls", FIELD_FLAG, store_option, .arg = CHECK_GRPCS, .check_types = TYPE(GRPC)},
-    /* The interval of a TTL check is passed on so that the spec parser refuses it, as Consul does. */
+    /* The interval of a TTL check is passed on so that the spec parser rejects it, as Consul does. */
     {"interval", FIELD_DURATION, store_option, .option = "interval", .check_types = TYPE(TTL)},
     {"timeout", FIELD_DURATION, store_option, .option = "timeout"},
     {"success_before_passing", FIELD_NUMBER, store_threshold, .option = "rise"},
@@ -140,7 +140,7 @@ static bool applies_to(const struct field *f, enum check_type type)
     return (f->check_types & 1U << type) != 0 || (f->option != NULL && check_type_has_option(type, f->option));
 }
 
-/* Like Consul, this ignores the options that do not apply to the type of the check. */
+/* Builds the check spec string. Like Consul, ignores the options that do not apply to the check type. */
 static int write_spec(struct decoder *d, const struct place *p, struct check_draft *c, const char **out)
 {
     char options[CHECK_SPEC_TEXT_MAX] = "", spec[CHECK_SPEC_TEXT_MAX];

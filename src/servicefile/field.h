@@ -11,7 +11,7 @@
 #include "base/arena.h"
 #include "servicefile/json_pos.h"
 
-#define FIELDS_MAX 64 /* rows in one table */
+#define FIELDS_MAX 64 /* maximum rows in one field table */
 
 struct decoder {
     struct place_text text;
@@ -23,7 +23,7 @@ struct decoder {
 
 enum field_type {
     FIELD_IGNORED,
-    FIELD_REFUSED, /* an error unless it is a zero value or equals `allowed` */
+    FIELD_REFUSED, /* unsupported: an error unless the value is empty, zero or equal to `allowed` */
     FIELD_STRING,
     FIELD_NUMBER, /* an integer, or a string that the consumer validates */
     FIELD_FLAG,   /* stored only if it is true */
@@ -45,16 +45,16 @@ struct field {
     /* Without a callback, the value is copied to the struct field_value at offset `arg` of the target. */
     int (*store)(struct decoder *d, const struct field_value *v, void *target);
     size_t arg;
-    const char *hint; /* for error messages: the reason for a refusal, or the expected form */
+    const char *hint; /* for error messages: why the field is rejected, or the expected form */
     const char *allowed;
     const struct field_table *members;
     bool is_http_only;    /* strict mode treats it as FIELD_IGNORED */
-    const char *option;   /* in a check: the option of the check spec that it sets */
-    unsigned check_types; /* in a check: bits of the types that it applies to, besides those that have `option` */
+    const char *option;   /* for check fields: the check spec option that the field sets */
+    unsigned check_types; /* for check fields: bitmask of further check types that accept the field */
 };
 
 struct field_table {
-    const char *what; /* for error messages, such as "a service" */
+    const char *what; /* names the object in error messages, such as "a service" */
     const struct field *rows;
     size_t n_rows;
 };
@@ -62,13 +62,15 @@ struct field_table {
 
 /* Compares without regard to case and '_', because Consul's API has ServiceID where its files have service_id. */
 bool field_key_equals(const char *a, const char *b);
-/* Decodes the members of an object in their order. */
+/* Decodes the members of a JSON object into `target`, in source order. */
 int fields_decode(struct decoder *d, const struct place *object, const struct field_table *table,
                   void *target) MUST_CHECK;
-/* Sets v->text and v->ms from the scalar at v->place. */
+/* Sets v->text and v->ms from the JSON scalar at v->pos. */
 int field_parse(struct decoder *d, enum field_type type, struct field_value *v) MUST_CHECK;
+/* Warns that a field is ignored, once per field and decoder. */
 void field_warn_ignored(struct decoder *d, const struct field_value *v);
 
+/* These set the decoder's error message and return ERR_BADARG and ERR_NOMEM respectively. */
 #define decoder_refuse(d, place, ...) place_refuse(&(d)->text, place, ERR_BADARG, __VA_ARGS__)
 int decoder_nomem(struct decoder *d);
 /* Copies a string to the arena. */

@@ -13,13 +13,13 @@ struct service_reader {
     struct decoder decoder;
     const struct service_file_options *options;
     struct service_file *file;
-    size_t cap; /* of file->items */
+    size_t cap; /* capacity of file->items */
     bool has_warned_remove;
 };
 
 /* ── one instance ── */
 
-/* Validates `in`, and attributes an error to `p`. */
+/* Validates `in`, and reports any error at source position `p`. */
 static int validate_at(struct service_reader *r, const struct description_input *in, const struct place *p)
 {
     struct description *desc;
@@ -109,7 +109,7 @@ static int add_instance(struct service_reader *r, const struct place *p, const c
     return 0;
 }
 
-/* ── the forms ── */
+/* ── top-level forms ── */
 
 static int validate_name(struct decoder *d, const struct place *p, const char *name)
 {
@@ -196,7 +196,7 @@ static const struct field file_rows[] = {
 };
 static const struct field_table file_table = {"a service file", file_rows, FIELD_COUNT(file_rows)};
 
-/* ── the whole ── */
+/* ── whole file ── */
 
 int service_file_compare(const struct service_file_item *a, const struct service_file_item *b)
 {

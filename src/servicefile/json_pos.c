@@ -1,12 +1,10 @@
-/* Walking JSON in its tree and in its text at once.
+/* Traverses a jansson tree and its source text in parallel.
  *
- * The happy path: jansson reads the text; a walk takes the members of a value in the order of the text, which is the
- * order in which jansson gives them, and steps over each in the text, so that a whole file is scanned once for each
- * level that is looked into. Lines are counted only when somebody asks.
+ * jansson yields members in source order, so an iterator only has to skip over each value in the text. The file is
+ * scanned once per nesting level visited. Lines are counted on demand.
  *
- * What can go wrong: the text is no JSON; jansson says where (and takes a string that finds no memory for such an
- * error). After that the scanner relies on text that jansson took:
- * every string, list and object in it ends. */
+ * jansson reports syntax errors, and misreports a failed string allocation as one. The scanner only sees text that
+ * jansson has accepted, so it can assume that every string, array and object is terminated. */
 #include "servicefile/json_pos.h"
 
 #include <stdarg.h>
@@ -15,10 +13,10 @@
 
 #include "base/must.h"
 
-#define DEPTH_MAX      6 /* services[0].checks[1].interval, with room */
+#define DEPTH_MAX      6 /* maximum path depth shown; services[0].checks[1].interval needs 5 */
 #define PATH_MAX_BYTES (32 * DEPTH_MAX)
 
-/* ── stepping over values ── */
+/* ── skipping values ── */
 
 static const char *skip_blanks(const char *at)
 {
@@ -49,7 +47,7 @@ static const char *skip_value(const char *at)
     return at;
 }
 
-/* ── the whole ── */
+/* ── parsing ── */
 
 static int refuse_json(const struct place_text *t, const json_error_t *j)
 {
@@ -63,7 +61,7 @@ int place_text_read(struct place_text *t, size_t len, struct place *out)
 {
     json_error_t j = {.text = ""};
     const char *zero = len > 0 ? memchr(t->text, '\0', len) : NULL;
-    if (zero != NULL) /* jansson steps over one behind a word */
+    if (zero != NULL) /* jansson would silently skip a NUL that follows an unquoted token */
         return place_refuse(t, &(struct place){.at = zero}, ERR_BADARG, "invalid JSON: unexpected NUL byte");
     t->root = json_loadb(t->text, len, JSON_REJECT_DUPLICATES, &j);
     if (t->root == NULL)
@@ -82,7 +80,7 @@ void place_text_fini(struct place_text *t)
     t->root = NULL;
 }
 
-/* ── walks ── */
+/* ── iteration ── */
 
 struct place_walk place_walk(const struct place *in)
 {
@@ -123,7 +121,7 @@ bool place_next(struct place_walk *w, struct place *out)
     return true;
 }
 
-/* ── saying where ── */
+/* ── error locations ── */
 
 unsigned place_line(struct place_text *t, const struct place *p)
 {
@@ -147,7 +145,7 @@ bool place_is_empty(const struct place *p)
            (json_is_object(v) && json_object_size(v) == 0);
 }
 
-/* "services[1].tags[0]: ", or nothing for the whole */
+/* Formats the value's path, such as "services[1].tags[0]: ". The root yields "". */
 static void write_path(const struct place *p, char out[PATH_MAX_BYTES])
 {
     const struct place *chain[DEPTH_MAX];

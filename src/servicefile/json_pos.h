@@ -1,9 +1,9 @@
-/* JSON whose values know where they stand, so that an error says file, line and which value:
+/* Tracks the source positions of JSON values, so that an error can name the file, line and path:
  *
- *     web.json:12: services[1].tags[0]: a text is expected
+ *     web.json:12: services[1].tags[0]: ...
  *
- * jansson reads the text and keeps no positions; these walks go through its tree and the text side by side.
- * For a tree without its text, start from a place that has only `value`. Errors then have no line number. */
+ * jansson does not record positions, so the iterators here traverse its tree and the source text in parallel. For a
+ * tree without source text, start from a json_pos with only `value` set. Errors then have no line number. */
 #ifndef SERVICEFILE_JSON_POS_H
 #define SERVICEFILE_JSON_POS_H
 
@@ -16,48 +16,49 @@
 #include "base/err.h"
 
 struct place_text {
-    const char *label; /* what the text is called in messages; borrowed, as the text is */
+    const char *label; /* name of the source in messages; borrowed, like `text` */
     const char *text;
-    struct buf *warnings; /* NULL: none are wanted */
-    struct err *err;      /* where place_refuse writes; may be NULL */
-    json_t *root;         /* owned */
-    const char *counted;  /* so far lines were counted: asking in the order of the text costs one pass */
+    struct buf *warnings; /* NULL to discard warnings */
+    struct err *err;      /* receives the message of json_pos_error; may be NULL */
+    json_t *root;         /* the parsed tree; owned */
+    const char *counted;  /* `line` is the line number at this point; lookups in source order resume here */
     unsigned line;
 };
 
-/* One value. Valid while the text is, and those above it. */
+/* A JSON value and its position. Valid as long as the source and the positions of its ancestors are. */
 struct place {
     json_t *value;
-    const char *at;         /* where it begins in the text */
-    const struct place *up; /* what it is in; NULL: it is the whole */
-    const char *key;        /* its name in an object */
-    size_t index;           /* its number in a list */
+    const char *at;         /* start of the value in the source text */
+    const struct place *up; /* the enclosing array or object, or NULL for the root */
+    const char *key;        /* member name, if the parent is an object */
+    size_t index;           /* element index, if the parent is an array */
 };
 
-/* ERR_BADARG: no JSON, a key given twice, or not an object; ERR_NOMEM. label, text, warnings and err are set by the
- * caller. On success place_text_fini frees what it holds. */
+/* Parses the source and sets `out` to its root. The caller first sets label, text, warnings and err, and after success
+ * calls json_source_fini. Returns 0, ERR_NOMEM, or ERR_BADARG for invalid JSON, a duplicate key or a non-object
+ * root. */
 int place_text_read(struct place_text *t, size_t len, struct place *out) MUST_CHECK;
 void place_text_fini(struct place_text *t);
 
-/* The values in a list or an object, in the order of the text:
+/* Iterates over the values of an array or object in source order:
  *
- *     struct place_walk w = place_walk(&list);
- *     for (struct place p; place_next(&w, &p);) */
+ *     struct json_pos_iter it = json_pos_iter(&list);
+ *     for (struct json_pos p; json_pos_next(&it, &p);) */
 struct place_walk {
     const struct place *in;
     const char *at;
-    void *member; /* of an object: the next one */
+    void *member; /* jansson iterator for the next member of an object */
     size_t index;
 };
 struct place_walk place_walk(const struct place *in);
 bool place_next(struct place_walk *w, struct place *out);
 
-unsigned place_line(struct place_text *t, const struct place *p); /* from 1 */
-/* Null, false, 0, "", [] or {}: what programs write for "not set". */
+unsigned place_line(struct place_text *t, const struct place *p); /* the first line is 1 */
+/* Returns true for null, false, 0, "", [] and {}, which programs write for unset fields. */
 bool place_is_empty(const struct place *p);
-/* Puts file, line and path before the text, and returns `code`. */
+/* Sets t->err to the message, prefixed with the file, line and JSON path. Returns `code`. */
 int place_refuse(struct place_text *t, const struct place *p, int code, const char *fmt, ...) PRINTF_LIKE(4, 5);
-/* The same as a line of the warnings. */
+/* Appends a line to t->warnings, prefixed with the file, line and JSON path. */
 void place_warn(struct place_text *t, const struct place *p, const char *fmt, ...) PRINTF_LIKE(3, 4);
 
 #endif

@@ -1,37 +1,36 @@
-/* What service files say, against what holds.
+/* Reconciles the service files with the static instances in the registry.
  *
- * The happy path: placed_apply puts the items of all files into one list, ordered by service, id and file, and walks it
- * beside the list of what holds, which has the same order: what is only there is taken away, what is only here or is
- * another is placed. The list then is what holds.
+ * static_set_apply sorts the instances of all files by service, ID and file, and merges this list with the sorted list
+ * of applied instances. It removes the instances that are no longer defined, and adds new or changed ones.
  *
- * What can go wrong: an item cannot be placed (a static name, a tag of somebody); it is left out of what holds, so the
- * next apply asks again. Memory is short: what could not be done is not in the list of what holds. */
+ * The applied list records only what succeeded. An instance that fails, because its name conflicts with a static name
+ * or a tag or because memory runs out, is therefore retried by the next call. */
 #include "servicefile/reconcile.h"
 
 #include <stdlib.h>
 #include <string.h>
 
 struct placed_file {
-    char *name; /* owned */
+    char *name; /* file name; owned */
     uint64_t mark;
-    struct service_file content; /* when it was last good */
-    bool is_bad;                 /* its last reading */
-    bool is_read;                /* mark says something */
-    size_t n_unplaced;           /* items that could not be placed */
-    bool is_gone;                /* dropped, but what holds may still name it */
+    struct service_file content; /* the last valid contents */
+    bool is_bad;                 /* the file was unreadable or invalid in the latest scan */
+    bool is_read;                /* `hash` is set */
+    size_t n_unplaced;           /* instances that could not be added to the registry */
+    bool is_gone;                /* the file was deleted, but applied rows may still point to it */
 };
 
-/* One item and its file. Of what holds the description is a reference of its own. */
+/* An instance and the file that defines it. A row in the applied list holds its own reference to item.desc. */
 struct placed_row {
     struct service_file_item item;
     struct placed_file *file;
-    bool is_done; /* during an apply */
+    bool is_done; /* during static_set_apply: the row needs no further action */
 };
 
 struct placed {
-    struct placed_file **files; /* owned, by name */
+    struct placed_file **files; /* owned, sorted by name */
     size_t n_files;
-    struct placed_row *rows; /* owned: what holds, ordered */
+    struct placed_row *rows; /* the applied instances; owned, sorted by service and ID */
     size_t n_rows;
 };
 
@@ -68,7 +67,7 @@ void placed_free(struct placed *p)
 
 /* ── files ── */
 
-/* Where the name is, or would be. */
+/* Binary search: returns the index of the named file, or the index at which to insert it. */
 static size_t file_at(const struct placed *p, const char *name)
 {
     size_t low = 0, high = p->n_files;
@@ -105,7 +104,7 @@ static struct placed_file *file_make(struct placed *p, const char *name)
         return NULL;
     }
     f->name = copy;
-    f->is_gone = true; /* until it says something */
+    f->is_gone = true; /* counts as absent until the caller records contents or an error */
     size_t i = file_at(p, name);
     memmove(&files[i + 1], &files[i], (p->n_files - i) * sizeof(struct placed_file *));
     files[i] = f;
@@ -169,7 +168,7 @@ void placed_drop(struct placed *p, bool (*has)(void *arg, const char *name), voi
     }
 }
 
-/* After an apply nothing names them. */
+/* Frees the entries of deleted files, which no row references after a successful static_set_apply. */
 static void bury_files(struct placed *p)
 {
     size_t n = 0;
@@ -190,7 +189,7 @@ void placed_counts(const struct placed *p, struct placed_counts *out)
     }
 }
 
-/* ── what the files say together ── */
+/* ── desired state ── */
 
 static int compare_rows(const void *a, const void *b)
 {
@@ -208,7 +207,7 @@ static void tell_clash(const struct placed_row *had, const struct placed_row *ro
     sink->tell(sink->arg, e.text);
 }
 
-/* Each instance once; the rows have no references of their own yet. */
+/* Builds the sorted list of all defined instances, reporting and dropping duplicates. The rows borrow their specs. */
 static int collect(struct placed *p, const struct placed_sink *sink, struct placed_row **out, size_t *n_out)
 {
     size_t total = 0, n = 0;
@@ -237,7 +236,7 @@ static int collect(struct placed *p, const struct placed_sink *sink, struct plac
     return 0;
 }
 
-/* ── making it hold ── */
+/* ── applying differences ── */
 
 struct apply {
     const struct placed_sink *sink;
@@ -251,7 +250,7 @@ static bool is_same(const struct placed_row *a, const struct placed_row *b)
     return a->file == b->file && description_is_same(a->item.desc, b->item.desc);
 }
 
-/* Takes away what is only in the old list; marks what holds as it is. */
+/* Removes the instances that are no longer defined, and marks unchanged instances as done. */
 static void take_away(struct apply *a)
 {
     for (size_t i = 0, k = 0; i < a->n_old; i++) {
@@ -267,7 +266,7 @@ static void take_away(struct apply *a)
     }
 }
 
-/* Only the last attempt tells why. */
+/* Adds new and changed instances to the registry. Errors are reported only in the last pass. */
 static void place(struct apply *a, bool is_last)
 {
     for (size_t i = 0; i < a->n_rows && a->rc == 0; i++) {
@@ -287,7 +286,7 @@ static void place(struct apply *a, bool is_last)
     }
 }
 
-/* Of a file that is gone nothing holds, also where another file could not follow it. */
+/* Removes instances that still belong to a deleted file because another file's replacement was rejected. */
 static size_t take_orphans(struct apply *a, struct placed_row *rows, size_t n)
 {
     size_t kept = 0;
@@ -302,7 +301,7 @@ static size_t take_orphans(struct apply *a, struct placed_row *rows, size_t n)
     return kept;
 }
 
-/* What holds now: new rows that are done; old ones that were to be taken or replaced and were not. */
+/* Builds the new applied list: the new rows that succeeded, and the old rows whose removal or replacement failed. */
 static size_t merge(const struct apply *a, struct placed_row *out)
 {
     size_t n = 0, i = 0;

@@ -1,11 +1,11 @@
-/* The service files as a whole: what each of them said when it was last good, and what of it holds in the registry.
- * Pure.
+/* The set of static instances: the last valid contents of each service file, and which of these instances are in the
+ * registry. Performs no I/O.
  *
- *     a file was read  ──► placed_put / placed_spoil / placed_drop     what the files say
- *     placed_apply     ──► place, take                                 what differs from what holds
+ *     directory scan   ──► static_set_put, static_set_invalidate, static_set_prune    update the desired state
+ *     static_set_apply ──► sink.add, sink.remove                                      apply the differences
  *
- * All files together make one set. Of two that define the same instance the first in the order of their names has it;
- * the other one is in error until that ends, and the rest of it holds. */
+ * If two files define the same instance, the first in name order wins. The other file counts as in error while the
+ * conflict lasts, but its remaining instances apply. */
 #ifndef SERVICEFILE_RECONCILE_H
 #define SERVICEFILE_RECONCILE_H
 
@@ -17,40 +17,41 @@
 
 struct placed;
 
-/* How differences are carried out. */
+/* Callbacks through which static_set_apply changes the registry. */
 struct placed_sink {
     void *arg;
-    /* ERR_BADARG, ERR_LIMIT with a text: it cannot be, now; asked for again at each placed_apply. ERR_NOMEM ends the
-     * apply. */
+    /* Adds or replaces an instance. After ERR_BADARG or ERR_LIMIT (with a message in `e`), each later static_set_apply
+     * retries the instance. ERR_NOMEM aborts the current static_set_apply. */
     int (*place)(void *arg, const struct service_file_item *item, const char *file, struct err *e);
-    int (*take)(void *arg, const char *service, const char *id); /* 0 or ERR_NOMEM */
-    /* What is wrong with an item of a file, "web.json:7: ...". */
+    int (*take)(void *arg, const char *service, const char *id); /* returns 0 or ERR_NOMEM */
+    /* Reports an instance that could not be applied, as "web.json:7: ...". */
     void (*tell)(void *arg, const char *text);
 };
 
 struct placed_counts {
-    uint64_t files, files_bad; /* files_bad: the last reading failed, or something of it could not be placed */
-    uint64_t instances;        /* that hold */
+    uint64_t files, files_bad; /* a bad file is unreadable or invalid, or was not fully applied */
+    uint64_t instances;        /* static instances in the registry */
 };
 
+/* Creates an empty set. Returns 0 or ERR_NOMEM. */
 int placed_new(struct placed **out) MUST_CHECK;
-void placed_free(struct placed *p); /* NULL is allowed */
+void placed_free(struct placed *p); /* accepts NULL */
 
-/* Has the file been read with this mark (a hash of its bytes), whether it was good or not? */
+/* Returns true if the file had the same content hash when it was last read, whether or not it was valid. */
 bool placed_is_read(const struct placed *p, const char *name, uint64_t mark);
-/* The file has this content, which is taken over in any case. `is_new`: it was not there before. ERR_NOMEM. */
+/* Sets a file's contents, taking ownership even on error. Sets *is_new for an unknown file. Returns 0 or ERR_NOMEM. */
 int placed_put(struct placed *p, const char *name, uint64_t mark, struct service_file *content,
                bool *is_new) MUST_CHECK;
-/* The file could not be read, or is wrong: what it said before holds. ERR_NOMEM. */
+/* Marks a file as unreadable or invalid, and keeps its last valid contents. Returns 0 or ERR_NOMEM. */
 int placed_spoil(struct placed *p, const char *name, uint64_t mark) MUST_CHECK;
-/* The number of instances in what the file said when it was last good. */
+/* Returns the number of instances in the file's last valid contents. */
 size_t placed_says(const struct placed *p, const char *name);
-/* Drops the files whose names `has` does not know, and tells of each by `gone`. */
+/* Removes each file for which `exists` returns false, and reports it to `removed`. */
 void placed_drop(struct placed *p, bool (*has)(void *arg, const char *name), void (*gone)(void *arg, const char *name),
                  void *arg);
 
-/* Makes what the files say hold. First all that goes, then what comes or is another; what cannot be placed is tried
- * once more at the end. ERR_NOMEM: what was done holds, call again. */
+/* Updates the registry to match the files: removals first, then additions and changes. Rejected instances are retried
+ * once at the end. After ERR_NOMEM, the completed changes remain and the caller should call again. */
 int placed_apply(struct placed *p, const struct placed_sink *sink) MUST_CHECK;
 void placed_counts(const struct placed *p, struct placed_counts *out);
 

@@ -1,7 +1,6 @@
-/* The store that keeps nothing longer than its process: for --dev and tests. It only turns each op into the news that
- * it is done, which waits in a ring until it is polled, so that its user sees the same asynchrony as with a disk.
- *
- * What can go wrong: the ring cannot grow; the op is then not taken. */
+/* A store without persistence, for --dev and tests. Each operation only queues its completion in a ring buffer until
+ * the next poll, so callers see the same asynchronous behaviour as with a disk. If the ring cannot grow, the operation
+ * is rejected. */
 #include <stdlib.h>
 
 #include "registry/store.h"
@@ -12,7 +11,7 @@ struct memory_store {
     struct store base; /* must be first */
     void (*wake)(void *);
     void *wake_arg;
-    struct store_news *ring; /* cap is a power of two */
+    struct store_news *ring; /* completions that have not been polled; `cap` is a power of two */
     size_t cap, first, n;
     struct kept kept;
 };

@@ -6,11 +6,12 @@
 
 struct config_store {
     char *type;
-    char *path; /* NULL: registry.db in the state directory */
+    char *path; /* SQLite file, or NULL for registry.db in the state directory */
 };
 
 extern const struct config_section store_section;
 
+/* Returns the [store] values, which live as long as `c`. */
 static inline const struct config_store *store_config(const struct config *c)
 {
     return config_values(c, &store_section)->items;

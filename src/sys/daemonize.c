@@ -1,4 +1,4 @@
-/* fork, and a pipe that tells when the parent may go. */
+/* The child signals readiness to the waiting parent by writing one byte to a pipe. */
 #include "config.h" /* _GNU_SOURCE */
 
 #include "sys/daemonize.h"
@@ -16,7 +16,7 @@ static _Noreturn void wait_for(pid_t child, int fd)
     int status = 0;
     ssize_t n;
     while ((n = read(fd, &byte, 1)) < 0 && errno == EINTR) {
-        /* again */
+        /* Retry after a signal. */
     }
     if (n <= 0 && waitpid(child, &status, 0) == child)
         _exit(WIFEXITED(status) ? WEXITSTATUS(status) : EXIT_FAILURE);

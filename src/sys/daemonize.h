@@ -1,12 +1,11 @@
-/* A process that goes on in the background once it has said that all is well. */
+/* Moves the process to the background. The foreground process exits once the server is ready. */
 #ifndef SYS_DAEMONIZE_H
 #define SYS_DAEMONIZE_H
 
 #include "base/err.h"
 
-/* Returns in a new process, without a terminal. The one that called waits there for background_ready and ends with
- * status 0, or, if the new one ends before, with the status of that. `*fd` is for background_ready. Before threads
- * start. */
+/* Forks and returns 0 in the child, which has no terminal, or returns ERR_IO. The parent exits with status 0 when the
+ * child calls daemonize_ready(*fd), or with the child's status if it exits first. Call before starting threads. */
 int background_begin(int *fd, struct err *e) MUST_CHECK;
 void background_ready(int fd);
 

@@ -1,15 +1,14 @@
-/* Runs programs.
+/* The parent watches the child's output pipe, of which it saves only the start, and a pidfd. When the program exits,
+ * the parent kills the rest of its process group, reaps it and reports the result. Unlike SIGCHLD, a pidfd refers to
+ * one child and needs no signal handler. Standard input is a memfd, so the parent never waits for the child to read.
  *
- * The happy path: pipe, fork, exec. The parent watches the pipe (its beginning kept, the rest read and dropped) and a
- * pidfd, which becomes readable when the program ends; then what is left of its group is killed, the child reaped, the
- * result given. A pidfd rather than SIGCHLD, because it belongs to one child and needs no signal handler. What the
- * program reads lies in memory, as a file: nobody waits for it to read.
- *
- * What can go wrong: it takes too long (group killed, the result given at once, reaped when the kernel lets go of it: a
- * process that hangs in the kernel must not hide the timeout; at most DYING_MAX of those, then no program is started).
- * It writes without end (killed after output_max bytes). It leaves children behind that hold the pipe (the end of the
- * program counts, not the end of the pipe). exec fails (the child writes why to the pipe and exits 127). No process or
- * descriptor (ERR_IO). */
+ * Failure handling:
+ * - On timeout the group is killed and the result is reported without waiting to reap the child, which may be stuck in
+ *   the kernel. While DYING_MAX children are unreaped, no program is started.
+ * - A program that writes more than output_max bytes is killed.
+ * - A job completes when the program exits, not at end of file, because its descendants may hold the pipe open.
+ * - If exec fails, the child writes the reason to the pipe and exits with status 127.
+ * - If the server runs out of processes or descriptors, program_start returns ERR_IO. */
 #include "config.h" /* _GNU_SOURCE */
 #include "sys/exec.h"
 
@@ -30,23 +29,23 @@
 #include "sys/exec_child.h"
 
 #define DYING_MAX 64
-#define KEPT_MAX  2048 /* bytes of output kept */
-#define SHOWN_MAX 256  /* of those, in one line */
+#define KEPT_MAX  2048 /* bytes of output that are saved */
+#define SHOWN_MAX 256  /* bytes of the first output line that program_describe shows */
 #define READ_SIZE 4096
-#define REAP_MS   200 /* at the end of the server: how long a killed program may take to go */
+#define REAP_MS   200 /* time to wait at shutdown for a killed program to exit */
 
 struct child_process {
     struct list link; /* in runner->running or runner->dying */
     struct program_runner *runner;
     void *arg;
     uint64_t number;
-    pid_t pid; /* also of its process group */
+    pid_t pid; /* also the process group ID */
     int pipe, pidfd;
     ev_io on_output, on_exit;
     ev_timer on_timeout;
     uint32_t timeout_ms;
     size_t read_len, read_max;
-    bool is_dying; /* the result was given */
+    bool is_dying; /* killed and reported, but not reaped yet */
     size_t kept_len;
     char kept[KEPT_MAX];
 };
@@ -69,12 +68,12 @@ char *program_describe(const struct program_result *r, char *out, size_t cap)
     return out;
 }
 
-/* ── the end of a job ── */
+/* ── job completion ── */
 
 static void kill_group(const struct child_process *j)
 {
     if (kill(-j->pid, SIGKILL) != 0)
-        kill(j->pid, SIGKILL); /* it did not get as far as setsid */
+        kill(j->pid, SIGKILL); /* The child has not called setsid yet, so the group does not exist. */
 }
 
 static void close_pipe(struct child_process *j)
@@ -104,7 +103,7 @@ static void give(struct child_process *j, int status, const char *how)
     void *arg = j->arg;
     uint64_t number = j->number;
     memcpy(output, j->kept, j->kept_len);
-    output[j->kept_len] = '\0'; /* a NUL among the output ends it earlier */
+    output[j->kept_len] = '\0'; /* A NUL byte in the output truncates the string earlier. */
     if (j->is_dying) {
         list_push(&r->dying, &j->link);
         r->n_dying++;
@@ -114,7 +113,7 @@ static void give(struct child_process *j, int status, const char *how)
     r->done(arg, number, &(struct program_result){.status = status, .how = how, .output = output});
 }
 
-/* Gives the result now and leaves the reaping to on_exit. */
+/* Kills the program and reports the result immediately. on_child_exit reaps it later. */
 static void kill_and_give(struct child_process *j, const char *how)
 {
     kill_group(j);
@@ -125,9 +124,9 @@ static void kill_and_give(struct child_process *j, const char *how)
     give(j, PROGRAM_KILLED, how);
 }
 
-/* ── the life of a job ── */
+/* ── event handlers ── */
 
-/* Reads what is there. False when the program wrote too much. */
+/* Reads the available output. Returns false if the program has exceeded its output limit. */
 static bool read_output(struct child_process *j)
 {
     char scratch[READ_SIZE];
@@ -176,7 +175,7 @@ static int status_of(const siginfo_t *end, char *how, size_t cap)
 static void on_exit_of(struct ev_loop *loop, ev_io *io, int revents)
 {
     struct child_process *j = io->data;
-    kill_group(j); /* what it left behind; before the reaping the group's number cannot be another's */
+    kill_group(j); /* Kill leftover descendants before reaping, while the group ID cannot be reused. */
     siginfo_t end = {.si_signo = 0};
     int rc = waitid(P_PIDFD, (id_t)j->pidfd, &end, WEXITED);
     if (j->is_dying) {
@@ -191,7 +190,7 @@ static void on_exit_of(struct ev_loop *loop, ev_io *io, int revents)
     give(j, status, how);
 }
 
-/* ── the start ── */
+/* ── job startup ── */
 
 static void watch(struct child_process *j)
 {
@@ -206,13 +205,13 @@ static void watch(struct child_process *j)
     ev_timer_start(loop, &j->on_timeout);
 }
 
-/* What the program reads: a file in memory, at its beginning, or nothing. -errno. */
+/* Opens the program's standard input: a memfd with job->input, or /dev/null. Returns the descriptor or -errno. */
 static int open_input(const struct program_job *job)
 {
     int fd = job->input != NULL ? memfd_create("input", MFD_CLOEXEC) : open("/dev/null", O_RDONLY | O_CLOEXEC);
     if (fd < 0 || job->input == NULL)
         return fd < 0 ? -errno : fd;
-    ssize_t n = pwrite(fd, job->input, job->input_len, 0); /* which does not move it */
+    ssize_t n = pwrite(fd, job->input, job->input_len, 0); /* pwrite leaves the file offset at 0 */
     if (n == (ssize_t)job->input_len)
         return fd;
     int rc = n < 0 ? -errno : -ENOSPC;
@@ -220,7 +219,7 @@ static int open_input(const struct program_job *job)
     return rc;
 }
 
-/* pid, pipe and pidfd of the job, or none of them. */
+/* Forks the child and sets j->pid, j->pipe and j->pidfd. On failure, releases them all and returns -errno. */
 static int spawn(struct child_process *j, const struct program_job *job)
 {
     int ends[2], input = open_input(job);
@@ -278,7 +277,7 @@ int program_start(struct program_runner *r, const struct program_job *job, struc
     return 0;
 }
 
-/* ── life ── */
+/* ── runner lifecycle ── */
 
 int program_runner_new(struct ev_loop *loop, program_done_fn *done, struct program_runner **out)
 {

@@ -1,5 +1,5 @@
-/* Programs as child processes: without a shell, in a process group of their own that is killed as a whole when their
- * time is over and when they have ended. For checks and for those who are notified. */
+/* Runs health check scripts and notification programs as child processes, without a shell. Each has its own process
+ * group, which is killed when the program exits or times out. */
 #ifndef SYS_EXEC_H
 #define SYS_EXEC_H
 
@@ -9,37 +9,37 @@
 
 struct program_runner;
 
-#define PROGRAM_KILLED (-1) /* by a signal, or because it took too long or wrote too much */
-#define PROGRAM_LOST   (-2) /* nobody knows how it ended */
+#define PROGRAM_KILLED (-1) /* killed by a signal, on timeout, or for exceeding the output limit */
+#define PROGRAM_LOST   (-2) /* The exit status could not be retrieved. */
 
 struct program_result {
-    int status;         /* its exit status, or one of the above */
-    const char *how;    /* "exit 1", "timeout after 10s" */
-    const char *output; /* the beginning of it, any bytes */
+    int status;         /* exit status, PROGRAM_KILLED or PROGRAM_LOST */
+    const char *how;    /* how the program ended, such as "exit 1" or "timeout after 10s" */
+    const char *output; /* the start of the program's output, not sanitized */
 };
 
-/* `how`, then the first line of the output, if any, without what a terminal could stumble over. Returns out. */
+/* Formats the summary and the first line of output, with control characters replaced by '?'. Returns `out`. */
 char *program_describe(const struct program_result *r, char *out, size_t cap);
 
-/* Once for each program that was started, from the loop. `r` is valid during the call; programs may be started from
- * within. */
+/* Called from the event loop once per started program. `r` is valid only during the call. The callback may start other
+ * programs. */
 typedef void program_done_fn(void *arg, uint64_t number, const struct program_result *r);
 
 struct program_job {
-    void *arg; /* this and the number are given back */
+    void *arg; /* `arg` and `number` are passed to the completion callback. */
     uint64_t number;
-    const struct program *program; /* this and the others are needed during the start only */
+    const struct program *program; /* `program`, `env` and `input` are used only during program_start(). */
     char *const *env;
-    const void *input; /* what it reads; NULL: nothing */
+    const void *input; /* data for standard input, or NULL */
     size_t input_len;
     uint32_t timeout_ms;
 };
 
-/* ERR_NOMEM. The loop must not be libev's default loop, which reaps every child. */
+/* Creates a runner. `loop` must not be libev's default loop, which reaps every child. Returns 0 or ERR_NOMEM. */
 int program_runner_new(struct ev_loop *loop, program_done_fn *done, struct program_runner **out) MUST_CHECK;
-/* Kills what runs. NULL is allowed. */
+/* Kills all running programs and frees the runner. Accepts NULL. */
 void program_runner_free(struct program_runner *r);
-/* ERR_NOMEM, ERR_IO: not started, no result will come. */
+/* Starts a program. Returns 0, ERR_NOMEM or ERR_IO. After an error the completion callback is not called. */
 int program_start(struct program_runner *r, const struct program_job *job, struct err *e) MUST_CHECK;
 
 #endif

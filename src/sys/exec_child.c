@@ -1,12 +1,11 @@
-/* The child's side of a program: from fork to exec.
+/* The code that runs in the child between fork and exec.
  *
- * Why its own file: everything in here runs in a copy of a threaded process, where another thread may have held any
- * lock at the moment of the fork. So: system calls only, no allocation, no stdio.
+ * Another thread may have held any lock at the time of the fork, so this code makes only system calls. It must not
+ * allocate memory or use stdio.
  *
- * The happy path is the order in `child`: descriptors first, so that a failure can be told; then the group; the user
- * for good (groups, group, user, because each step needs the right that the last one gives up); the signals; exec.
- *
- * What can go wrong: any of these calls. The child says which and exits 127, as shells do. */
+ * Descriptors are set up first, so that later failures can be reported. Supplementary groups, group and user are
+ * changed in that order, because the first two steps need the privilege that the last one drops. If a call fails, the
+ * child prints the failed step and exits with status 127, as a shell does. */
 #include "config.h" /* _GNU_SOURCE */
 #include "sys/exec_child.h"
 
@@ -23,12 +22,12 @@
 #include <unistd.h>
 
 #define EXIT_CANNOT_RUN 127
-#define FILES_SOFT      1024 /* the usual limit: the server's own is far above what programs expect */
+#define FILES_SOFT      1024 /* the usual descriptor limit; the server's own is far higher than programs expect */
 
 static void say(const char *text)
 {
     if (text != NULL && write(STDERR_FILENO, text, strlen(text)) < 0)
-        _exit(EXIT_CANNOT_RUN); /* nobody listens */
+        _exit(EXIT_CANNOT_RUN); /* The error message cannot be delivered. */
 }
 
 static _Noreturn void fail(const char *what, const char *object)
@@ -47,7 +46,7 @@ static void set_descriptors(int input, int output)
 {
     if (dup2(output, STDOUT_FILENO) < 0 || dup2(output, STDERR_FILENO) < 0)
         _exit(EXIT_CANNOT_RUN);
-    /* The flag belongs to the pipe's end, not to the descriptor: programs expect an output that blocks. */
+    /* Clear O_NONBLOCK, which dup2 preserves, because programs expect blocking output. */
     if (fcntl(STDOUT_FILENO, F_SETFL, 0) < 0 || dup2(input, STDIN_FILENO) < 0)
         fail("redirect standard input and output", "");
     if (close_range(STDERR_FILENO + 1, UINT_MAX, 0) != 0)
@@ -66,7 +65,7 @@ static void set_signals(void)
 {
     struct sigaction by_default = {.sa_handler = SIG_DFL};
     for (int sig = 1; sig < NSIG; sig++)
-        (void)sigaction(sig, &by_default, NULL); /* fails for a few that cannot be changed */
+        (void)sigaction(sig, &by_default, NULL); /* fails harmlessly for signals such as SIGKILL */
     sigset_t none;
     sigemptyset(&none);
     sigprocmask(SIG_SETMASK, &none, NULL);
@@ -92,7 +91,7 @@ static _Noreturn void child(const struct program *p, char *const *env, int input
     if (chdir("/") != 0)
         fail("change directory to /", "");
     umask(022);
-    /* After the change of user, which clears it. */
+    /* Set the parent-death signal after changing the user, because setuid clears it. */
     if (prctl(PR_SET_PDEATHSIG, SIGKILL) != 0 || getppid() != parent)
         fail("set the parent-death signal", "");
     set_signals();
@@ -102,7 +101,7 @@ static _Noreturn void child(const struct program *p, char *const *env, int input
 
 pid_t program_child_fork(const struct program *p, char *const *env, int input, int output)
 {
-    /* The child starts with the server's handlers: no signal may reach them there. */
+    /* Block all signals across the fork, so that the server's handlers cannot run in the child. */
     sigset_t all, before;
     sigfillset(&all);
     pthread_sigmask(SIG_SETMASK, &all, &before);

@@ -1,4 +1,4 @@
-/* Between fork and exec. */
+/* Forks a child process and prepares it for exec. */
 #ifndef SYS_EXEC_CHILD_H
 #define SYS_EXEC_CHILD_H
 
@@ -6,9 +6,10 @@
 
 #include "sys/exec_table.h"
 
-/* Starts `p` in a session and process group of its own, as its user, in /, with `env`, reading `input`, `output` as its
- * output and error, no other descriptor, no signal ignored or blocked, and killed when the calling thread dies. If that
- * cannot be, the child writes why to `output` and exits 127. Returns the pid, or -1 with errno. */
+/* Starts `p` as its configured user in a new session, with environment `env` and working directory /. `input` becomes
+ * stdin, `output` becomes stdout and stderr, other descriptors are closed, and signal handling is reset. The child is
+ * killed when the calling thread dies. If its setup fails, it writes the reason to `output` and exits with status 127.
+ * Returns the PID, or -1 with errno set. */
 pid_t program_child_fork(const struct program *p, char *const *env, int input, int output);
 
 #endif

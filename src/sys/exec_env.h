@@ -7,7 +7,7 @@
 #include "base/buf.h"
 
 struct exec_env {
-    struct buf text; /* "A=1\0B=2\0" */
+    struct buf text; /* NUL-separated variables: "A=1\0B=2\0" */
     size_t n;        /* number of variables in `text` */
 };
 

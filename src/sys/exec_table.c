@@ -1,10 +1,10 @@
-/* Programs made ready to run: the command split, the user looked up.
+/* Prepares programs for execution by splitting the command and looking up the user.
  *
- * Why apart from running them: all that can be slow or wrong is found at start and at a reload, where an administrator
- * reads the error, and nothing is left to do between fork and exec but system calls.
+ * These steps can block or fail, so they run at startup and on reload, where an administrator sees the error. Only
+ * system calls remain between fork and exec.
  *
- * What can go wrong: an unknown user, or one that this process has no right to become. Both are errors of the
- * configuration: a check that silently ran as another user would be worse than none. */
+ * An unknown user, or one that this process cannot switch to, is a configuration error, because silently running a
+ * check as a different user would be worse than not running it. */
 #include "config.h" /* _GNU_SOURCE */
 #include "sys/exec_table.h"
 
@@ -17,7 +17,7 @@
 
 #define BLANKS     " \t"
 #define GROUPS_MAX 1024
-#define PASSWD_MAX 65536 /* bytes of one entry of the user database */
+#define PASSWD_MAX 65536 /* buffer size for one passwd entry, in bytes */
 
 struct program_table {
     size_t n;
@@ -34,7 +34,7 @@ static size_t count_words(const char *s)
     return n;
 }
 
-/* One block: the pointers, then the words they point to. */
+/* Splits a command into an argv array. The pointers and the strings share one allocation. */
 static char **split(const char *command)
 {
     size_t n = count_words(command), at = 0;
@@ -55,7 +55,7 @@ static int take_groups(struct program *p, const struct passwd *pw)
     if (p->groups == NULL)
         return ERR_NOMEM;
     if (getgrouplist(pw->pw_name, pw->pw_gid, p->groups, &n) < 0)
-        n = GROUPS_MAX; /* the first ones; Linux lets a process have many more, nobody has */
+        n = GROUPS_MAX; /* Truncate the list. Linux allows more groups, but real users do not have so many. */
     p->n_groups = n;
     gid_t *smaller = realloc(p->groups, (size_t)(n > 0 ? n : 1) * sizeof(*p->groups));
     if (smaller != NULL)

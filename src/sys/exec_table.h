@@ -1,5 +1,5 @@
-/* Programs made ready to be executed, and the table of those that checks may run: the [script NAME] sections. The
- * network names one, it never describes one. */
+/* Programs prepared for execution, and the table of [script NAME] sections that health checks may run. A network client
+ * can only refer to a script by name; it can never supply a command. */
 #ifndef SYS_EXEC_TABLE_H
 #define SYS_EXEC_TABLE_H
 
@@ -17,24 +17,24 @@ struct program {
     bool switches_user;
     uid_t uid;
     gid_t gid;
-    gid_t *groups; /* owned */
+    gid_t *groups; /* supplementary groups; owned */
     int n_groups;
-    uint32_t timeout_ms; /* a check may ask for less */
-    uint32_t output_max; /* bytes of output read before it is killed */
+    uint32_t timeout_ms; /* maximum run time; a health check may set a shorter one */
+    uint32_t output_max; /* The program is killed if it writes more bytes than this. */
 };
 
-/* ERR_NOMEM. ERR_BADARG, with a text that names the script: a user that does not exist, or one that this process cannot
- * become. Looks users up, so it may wait for the name service. */
+/* Splits the command and looks up the user, which may block on NSS. Returns 0, ERR_NOMEM, or ERR_BADARG if the user
+ * does not exist or this process cannot switch to it. The message names the script. */
 int program_init(struct program *p, const struct config_script *from, struct err *e) MUST_CHECK;
-void program_fini(struct program *p); /* also after an error, or of zeros */
+void program_fini(struct program *p); /* also safe after a failed program_init, or on a zeroed struct */
 
 struct program_table;
 
-/* As program_init. */
+/* Creates a table by calling program_init for each script. Returns 0 or the first error. */
 int program_table_new(const struct config_script *scripts, size_t n, struct program_table **out,
                       struct err *e) MUST_CHECK;
-void program_table_free(struct program_table *t); /* NULL is allowed */
-/* NULL: there is none of that name. Valid as long as the table. */
+void program_table_free(struct program_table *t); /* accepts NULL */
+/* Returns the program with this name, or NULL. The table owns the result. */
 const struct program *program_table_find(const struct program_table *t, const char *name);
 
 #endif

@@ -1,8 +1,8 @@
-/* The rhythm of the control thread. libev calls `check` watchers first after a poll and `prepare` watchers last before
- * the next: the first reads the clocks, the second ends the turn and sets the timer for the next deadline.
+/* libev calls `check` watchers first after a poll and `prepare` watchers last before the next poll. Our check watcher
+ * reads the clocks. Our prepare watcher ends the iteration and sets the timer for the next deadline.
  *
- * The lease clock moves at most LEASE_CLOCK_STEP_MS per turn, so that a process that was stopped does not wake up to
- * expire everybody. An idle loop must therefore turn more often than that, or its clock would fall behind. */
+ * The lease clock advances by at most LEASE_CLOCK_STEP_MS per iteration, so that a suspended process does not expire
+ * all leases when it resumes. An idle loop must therefore wake more often than that, or the clock would fall behind. */
 #include "sys/loop.h"
 
 #include <stdlib.h>
@@ -14,8 +14,8 @@
 
 #define SLEEP_MAX_MS (LEASE_CLOCK_STEP_MS * 9 / 10)
 #define MINUTE_MS    60000
-#define LONG_MS      1000  /* a turn that is told in the log */
-#define TOLD_MS      10000 /* between two such lines */
+#define LONG_MS      1000  /* An iteration that takes longer is logged. */
+#define TOLD_MS      10000 /* minimum interval between warnings about slow iterations */
 
 const uint32_t turn_lengths_ms[TURN_LENGTHS] = {1, 2, 5, 10, 20, 50, 100, 200, 500, 1000, UINT32_MAX};
 
@@ -30,8 +30,9 @@ struct turn {
     bool is_held;
     struct loop_time time;
     uint64_t turns, longest_ms, sum_ms, by_length[TURN_LENGTHS];
-    uint64_t minute_ms, this_ms, last_ms; /* when this minute began; its longest turn, and that of the one before */
-    uint64_t told_ms;                     /* a long turn; 0: never */
+    /* Start of the current minute, and the longest iteration in the current and in the previous minute. */
+    uint64_t minute_ms, this_ms, last_ms;
+    uint64_t told_ms; /* time of the last warning about a slow iteration, or 0 */
 };
 
 static void read_clocks(struct turn *t)
@@ -95,7 +96,7 @@ static void on_prepare(struct ev_loop *loop, struct ev_prepare *prepare, int eve
     struct turn *t = CONTAINER_OF(prepare, struct turn, prepare);
     t->hooks.end(t->hooks.arg);
     uint64_t next_ms = t->hooks.next_ms(t->hooks.arg);
-    uint64_t spent_ms = clock_mono_ms() - t->time.mono_ms; /* deadlines count from the beginning of the turn */
+    uint64_t spent_ms = clock_mono_ms() - t->time.mono_ms; /* Deadlines are relative to the iteration's start. */
     count(t, spent_ms);
     uint64_t sleep_ms = next_ms > t->time.now_ms ? next_ms - t->time.now_ms : 0;
     if (sleep_ms > SLEEP_MAX_MS)
@@ -109,12 +110,12 @@ static void on_prepare(struct ev_loop *loop, struct ev_prepare *prepare, int eve
 
 static void on_timer(struct ev_loop *loop, struct ev_timer *timer, int events)
 {
-    /* Only ends the poll; prepare does the work. */
+    /* The timer only interrupts the poll; on_prepare does the work. */
 }
 
 static void on_wake(struct ev_loop *loop, struct ev_async *wake, int events)
 {
-    /* Likewise. */
+    /* The wakeup only interrupts the poll; on_prepare does the work. */
 }
 
 int turn_new(struct ev_loop *loop, const struct turn_hooks *hooks, struct turn **out)

@@ -1,8 +1,8 @@
-/* The turns of the control thread's loop, and the clock of a turn.
+/* Drives the iterations of the control thread's event loop.
  *
- *     poll ──► read the clock ──► hooks.begin ──► socket and probe events ──► hooks.end ──► poll until hooks.next_ms
+ *     poll ──► read the clocks ──► begin() ──► socket and probe events ──► end() ──► poll until next_ms()
  *
- * All of a turn happens at one time. */
+ * The clocks are read once per iteration, so all work in an iteration sees the same time. */
 #ifndef SYS_LOOP_H
 #define SYS_LOOP_H
 
@@ -17,33 +17,34 @@ struct turn;
 
 struct turn_hooks {
     void *arg;
-    void (*begin)(void *arg); /* before any event is looked at; NULL: nothing */
-    /* Everything that this turn's events have prepared. */
+    void (*begin)(void *arg); /* called before any event of the iteration is handled; may be NULL */
+    /* Called at the end of each iteration to process the work that its events have queued. */
     void (*end)(void *arg);
-    /* Lease clock: when there is work without an event; now or earlier: at once, after a look at the sockets. */
+    /* Returns the next deadline on the lease clock. If it is already due, the loop polls without blocking. */
     uint64_t (*next_ms)(void *arg);
 };
 
+/* Attaches the callbacks, which are copied, to `loop`. Returns 0 or ERR_NOMEM. */
 int turn_new(struct ev_loop *loop, const struct turn_hooks *hooks, struct turn **out) MUST_CHECK;
-void turn_free(struct turn *t); /* NULL is allowed */
-/* The first turn begins now, however long ago the loop was made. */
+void turn_free(struct turn *t); /* accepts NULL */
+/* Reads the clocks and starts an iteration. Call before ev_run, so that the first iteration has the current time. */
 void turn_begin(struct turn *t);
-/* While it is held the lease clock stands still: no lease ends. */
+/* Pauses or resumes the lease clock. No lease expires while it is paused. */
 void turn_hold(struct turn *t, bool is_held);
-/* Of the current turn; the pointer is good for the turn's life. */
+/* Returns the time of the current iteration. The struct is updated in place and lives as long as `t`. */
 const struct loop_time *turn_time(const struct turn *t);
 
 #define TURN_LENGTHS 11
-extern const uint32_t turn_lengths_ms[TURN_LENGTHS]; /* upper bounds; the last is for all */
+extern const uint32_t turn_lengths_ms[TURN_LENGTHS]; /* histogram bounds; the last one is unlimited */
 
 struct turn_counts {
     uint64_t turns, sum_ms;
     uint64_t by_length[TURN_LENGTHS];
-    uint64_t longest_ms; /* of all: for so long nobody else was served */
-    uint64_t recent_ms;  /* longest of this minute and the one before */
+    uint64_t longest_ms; /* longest iteration since startup; other requests had to wait this long */
+    uint64_t recent_ms;  /* longest iteration in the current and the previous minute */
 };
 void turn_counts(const struct turn *t, struct turn_counts *out);
-/* Another turn soon. Any thread; fits store_vtable.open. */
+/* Requests another iteration. Thread-safe, and usable as the `wake` callback of store_vtable.open. */
 void turn_wake(void *t);
 
 #endif

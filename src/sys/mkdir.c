@@ -1,10 +1,8 @@
-/* Makes and removes the folder of a Unix socket.
+/* When root starts the server without its systemd unit, /run/rollcall does not exist. The server creates it for the
+ * user that it is about to switch to, and removes it at shutdown.
  *
- * The happy path: root starts the server on a machine without its unit, /run/rollcall is not there, it is made and
- * given to the user whom the server is about to become. At the end it is removed.
- *
- * What can go wrong: it cannot be made (opening the socket fails then, and says why), or not removed, because a user
- * other than root may not change /run: then it is left, empty, and the next start finds it as it should be. */
+ * If creation fails, opening the socket reports the reason. Removal can fail because only root may modify /run. The
+ * empty directory then remains, and the next start reuses it. */
 #include "config.h" /* _GNU_SOURCE */
 
 #include "sys/mkdir.h"
@@ -18,7 +16,7 @@
 
 #define FOLDER_MODE 0755
 
-/* "/run/rollcall" of "/run/rollcall/rollcall.sock"; false if there is nothing above the root, or it is too long. */
+/* Copies the directory part of `path` to `out`. Returns false if that part is missing, is "/", or is too long. */
 static bool folder_of(const char *path, char out[PATH_MAX])
 {
     const char *slash = strrchr(path, '/');
@@ -37,7 +35,7 @@ bool folder_make(const char *path, const char *user)
         return false;
     const struct passwd *pw = user != NULL ? getpwnam(user) : NULL;
     int fd = open(folder, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
-    bool is_ready = fd >= 0 && fchmod(fd, FOLDER_MODE) == 0 && /* whatever the umask left of it */
+    bool is_ready = fd >= 0 && fchmod(fd, FOLDER_MODE) == 0 && /* override the umask */
                     (pw == NULL || geteuid() != 0 || fchown(fd, pw->pw_uid, pw->pw_gid) == 0);
     if (fd >= 0)
         close(fd);

@@ -19,7 +19,7 @@ enum module_stage {
 };
 
 enum module_event {
-    /* Each event loop iteration, in this order. */
+    /* Emitted in each event loop iteration, in this order. */
     MODULE_BEGIN,       /* No request has been read yet. */
     MODULE_BEFORE_CORE, /* Submit events to the core. */
     MODULE_AFTER_CORE,  /* The changes are published. */
@@ -28,12 +28,12 @@ enum module_event {
     MODULE_HISTORY_CHANGED,   /* The change log or the alert history has new entries. */
     MODULE_UPSTREAMS_CHANGED, /* The upstreams or the host's networks changed without a reload. */
     MODULE_SELF_CHECK,        /* Raise or resolve alerts about the server itself. */
-    MODULE_CERTIFICATE_CHECK, /* Likewise for expiring certificates, twice a day. */
+    MODULE_CERTIFICATE_CHECK, /* Raise or resolve alerts about expiring certificates; emitted twice a day. */
 
     /* Startup, graceful upgrade and shutdown. */
     MODULE_RESTORED, /* All modules of MODULE_STAGE_RESTORED have started. */
     MODULE_SYNCED,   /* The initial state has arrived from etcd. */
-    MODULE_PAUSE,    /* Start no client request. */
+    MODULE_PAUSE,    /* Do not start to process new client requests. */
     MODULE_RESUME,
     MODULE_SAVE,   /* Write pending state to the store, which is about to be released. */
     MODULE_RETAKE, /* The new process failed after it had received the registry. */
@@ -72,7 +72,7 @@ struct module_env {
     const struct config *config; /* Replaced by a reload. The initial one stays valid until the process exits. */
     const struct sockets *sockets;
     unsigned n_workers;
-    size_t max_probe_connections; /* that may stay open between probes */
+    size_t max_probe_connections; /* number of connections that may stay open between probes */
     struct ev_loop *loop;
     struct turn *turn;
     const struct loop_time *time;
@@ -105,7 +105,7 @@ struct module_env {
 
 /* Any callback but `start` may be NULL. One that fails returns ERR_* and may describe the error in `e`. */
 struct module {
-    size_t size; /* of the state `self`, which the daemon allocates and zeroes */
+    size_t size; /* size of the state `self`, which the daemon allocates and zeroes */
     enum module_stage stage;
     bool (*is_enabled)(const struct config *c); /* A disabled module is neither opened nor started. */
 
@@ -121,7 +121,7 @@ struct module {
     void (*reloaded)(void *self, const void *files);
 
     void (*on_event)(void *self, enum module_event event);
-    void (*on_change)(void *self, const struct effect *change); /* every registry change, including quiet ones */
+    void (*on_change)(void *self, const struct effect *change); /* receives every registry change, unfiltered */
     uint64_t (*next_ms)(const void *self);                      /* monotonic time of the next work, or UINT64_MAX */
     void (*status)(const void *self, struct module_status *status);
     /* Also called for a module that is not running, so that INFO lists the same fields. */

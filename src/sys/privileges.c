@@ -1,5 +1,5 @@
-/* Open what needs root, drop it for good: called once, after the sockets are open and before the first byte from the
- * network is read. */
+/* The server drops its privileges once and permanently, after it has opened the sockets and before it reads from the
+ * network. */
 #include "config.h" /* _GNU_SOURCE */
 
 #include "sys/privileges.h"
@@ -82,7 +82,7 @@ uint64_t privileges_raise_files(uint64_t wanted)
     if (limit.rlim_cur < wanted)
         raised.rlim_cur = limit.rlim_max < wanted ? limit.rlim_max : wanted;
     if (raised.rlim_max < wanted) {
-        struct rlimit root = {.rlim_cur = wanted, .rlim_max = wanted}; /* only root may */
+        struct rlimit root = {.rlim_cur = wanted, .rlim_max = wanted}; /* Only root may raise the hard limit. */
         if (setrlimit(RLIMIT_NOFILE, &root) == 0)
             return wanted;
     }

@@ -1,4 +1,4 @@
-/* Rights of the process. They change before threads start. */
+/* The user, capabilities and descriptor limit of the process. Change them before starting threads. */
 #ifndef SYS_PRIVILEGES_H
 #define SYS_PRIVILEGES_H
 
@@ -7,20 +7,20 @@
 
 #include "base/err.h"
 
-/* Whether there is such a user, for -t and before a start. ERR_BADARG: no. Control thread only (getpwnam). */
+/* Returns 0 if the user exists, otherwise ERR_BADARG. Control thread only, because it calls getpwnam. */
 int privileges_check_user(const char *user, struct err *e) MUST_CHECK;
-/* The user of the packages, if there is one and this process is it or can become it; otherwise NULL. Control thread
- * only. */
+/* Returns "rollcall", the user that the packages create, if it exists and the process runs as that user or as root.
+ * Otherwise returns NULL. Control thread only. */
 const char *privileges_default_user(void);
-/* Becomes `user` for good: groups, group, user. Nothing if the process is that user already. ERR_BADARG: no such user;
- * ERR_IO: it may not. */
+/* Permanently switches to `user` and its groups, unless the process already runs as that user. Returns 0, ERR_BADARG if
+ * the user does not exist, or ERR_IO if the switch is not permitted. */
 int privileges_drop(const char *user, struct err *e) MUST_CHECK;
-/* Whom privileges_drop would make of this process; NULL: who it is. */
+/* Returns the UID of `user`, or the effective UID if `user` is NULL or unknown. */
 uid_t privileges_user(const char *user);
-/* Gives up the capabilities of a process that is not root (that to listen on port 53), and makes sure that neither it
- * nor a program that it starts gains any. ERR_IO. */
+/* Sets no_new_privs, so that neither the process nor its children can gain privileges. A non-root process also drops
+ * its capabilities, such as CAP_NET_BIND_SERVICE. Returns 0 or ERR_IO. */
 int privileges_seal(struct err *e) MUST_CHECK;
-/* Raises the limit of open files to what is allowed, at most `wanted`. Returns what it is now. */
+/* Raises the limit of open files towards `target`, as far as permitted. Returns the resulting limit. */
 uint64_t privileges_raise_files(uint64_t wanted);
 
 #endif

@@ -1,12 +1,12 @@
-/* The sandbox: no capabilities, no way to gain any, and a filter of system calls.
+/* The sandbox drops all capabilities, sets no_new_privs and installs a seccomp filter.
  *
- * Who finds a hole in a parser of network bytes wants to start a program, load a module, trace another process, or
- * reach the seldom used parts of the kernel. None of that is among the calls that the server needs, so it fails.
- * Scripts are programs: where some are configured, the filter is the other way round, and refuses what no check needs.
+ * An exploit for a parser bug would try to run a program, load a module, trace another process or reach rarely used
+ * kernel code. The allowlist contains none of these calls. If scripts are configured, the filter is a denylist instead,
+ * which blocks only the calls that no health check needs.
  *
- * What can go wrong: a library is updated and makes a call that is not in the table. It is told ENOSYS, as by an older
- * kernel, which libraries know how to live with; the kernel's log has the call's number. `is_strict` is for finding
- * such calls: the server's log has the name, and the process ends. */
+ * An updated library may use a call that is not on the allowlist. It gets ENOSYS, which libraries already handle for
+ * older kernels, and the kernel logs the call number. `is_strict` helps to find such calls: the server logs the name of
+ * the call and terminates. */
 #include "config.h" /* _GNU_SOURCE, HAVE_SECCOMP */
 
 #include "sys/sandbox.h"
@@ -24,76 +24,76 @@
 
 #include "base/log.h"
 
-#define CALLS_MAX 1024 /* numbers that have names */
+#define CALLS_MAX 1024 /* size of the table that maps system call numbers to names */
 #define NAMESPACES                                                                                                     \
     (CLONE_NEWNS | CLONE_NEWCGROUP | CLONE_NEWUTS | CLONE_NEWIPC | CLONE_NEWUSER | CLONE_NEWPID | CLONE_NEWNET)
 #ifdef __s390__
-#define CLONE_FLAGS 1 /* the argument of clone that has them */
+#define CLONE_FLAGS 1 /* index of the flags argument of clone(2) */
 #else
 #define CLONE_FLAGS 0
 #endif
 
-/* What the server needs, by who needs it. Names that the machine's architecture or an older library does not have are
- * passed over. Beside these: clone and socket, by their arguments. */
+/* The system calls that the server needs, grouped by purpose. Names unknown to this architecture or libseccomp version
+ * are skipped. clone and socket have separate rules that check their arguments. */
 static const char *const server_calls[] = {
-    /* any process: its end, its identity, clocks, random numbers */
+    /* process basics: exit, IDs, clocks, random numbers */
     "exit", "exit_group", "getpid", "getppid", "gettid", "getpgrp", "getpgid", "getsid", "getuid", "getuid32",
     "geteuid", "geteuid32", "getgid", "getgid32", "getegid", "getegid32", "getresuid", "getresuid32", "getresgid",
     "getresgid32", "getgroups", "getgroups32", "uname", "sysinfo", "getrusage", "times", "prctl", "clock_gettime",
     "clock_gettime64", "clock_getres", "clock_getres_time64", "clock_nanosleep", "clock_nanosleep_time64", "nanosleep",
     "gettimeofday", "time", "getrandom", "getcpu", "getrlimit", "ugetrlimit", "prlimit64", "restart_syscall",
-    /* memory: malloc, large pages */
+    /* memory: malloc, huge pages */
     "brk", "mmap", "mmap2", "munmap", "mremap", "mprotect", "madvise", "mincore", "msync", "mseal", "get_mempolicy",
-    /* threads: workers, the store's, look-ups of names, those of libcurl */
+    /* threads: workers, store, host name lookups, libcurl */
     "clone3", "set_robust_list", "get_robust_list", "rseq", "set_tid_address", "futex", "futex_time64", "futex_waitv",
     "futex_wake", "futex_wait", "futex_requeue", "membarrier", "sched_yield", "sched_getaffinity", "sched_setaffinity",
     "sched_getparam", "sched_getscheduler", "sched_getattr", "sched_get_priority_max", "sched_get_priority_min",
-    /* signals: libev, abort, a server that is to end */
+    /* signals: libev, abort, terminating another server process */
     "rt_sigaction", "rt_sigprocmask", "rt_sigpending", "rt_sigreturn", "sigreturn", "rt_sigtimedwait",
     "rt_sigtimedwait_time64", "sigaltstack", "tgkill", "kill", "pidfd_open",
-    /* loops: libev, workers, libcurl, the C library's resolver */
+    /* event loops: libev, workers, libcurl, the libc resolver */
     "epoll_create", "epoll_create1", "epoll_ctl", "epoll_wait", "epoll_pwait", "epoll_pwait2", "poll", "ppoll",
     "ppoll_time64", "select", "_newselect", "pselect6", "pselect6_time64", "eventfd", "eventfd2", "timerfd_create",
     "timerfd_settime", "timerfd_settime64", "timerfd_gettime", "timerfd_gettime64", "signalfd", "signalfd4", "alarm",
     "setitimer", "getitimer", "pipe", "pipe2",
-    /* sockets: all of the above, the journal, name service daemons; descriptors that are handed to another process */
+    /* sockets: network I/O, the journal, NSS daemons, passing descriptors to another process */
     "socketpair", "bind", "connect", "listen", "accept", "accept4", "getsockname", "getpeername", "getsockopt",
     "setsockopt", "send", "sendto", "sendmsg", "sendmmsg", "recv", "recvfrom", "recvmsg", "recvmmsg", "recvmmsg_time64",
     "shutdown", "sendfile", "sendfile64", "memfd_create",
-    /* any descriptor */
+    /* generic descriptor operations */
     "read", "readv", "write", "writev", "close", "close_range", "dup", "dup2", "dup3", "fcntl", "fcntl64", "ioctl",
     "lseek", "_llseek", "fstat", "fstat64", "fstatfs", "fstatfs64",
-    /* files that are read: configuration, zones, certificates, time zones, /proc/self */
+    /* reading files: configuration, zones, certificates, time zones, /proc/self */
     "open", "openat", "openat2", "stat", "stat64", "lstat", "lstat64", "newfstatat", "fstatat64", "statx", "statfs",
     "statfs64", "access", "faccessat", "faccessat2", "readlink", "readlinkat", "getcwd", "chdir", "fchdir", "getdents",
     "getdents64", "fadvise64", "fadvise64_64", "readahead",
-    /* folders that are watched */
+    /* watching directories */
     "inotify_init", "inotify_init1", "inotify_add_watch", "inotify_rm_watch",
-    /* the store: SQLite, and the lock beside its file */
+    /* the store: SQLite and its lock file */
     "pread64", "pwrite64", "preadv", "preadv2", "pwritev", "pwritev2", "fsync", "fdatasync", "sync_file_range",
     "ftruncate", "ftruncate64", "fallocate", "flock", "fchmod", "fchown", "fchown32", "utimensat", "utimensat_time64",
-    /* folders and sockets that are made and removed */
+    /* creating and removing directories and socket files */
     "mkdir", "mkdirat", "rmdir", "unlink", "unlinkat", "rename", "renameat", "renameat2", "chmod", "fchmodat",
     "fchmodat2", "umask", NULL};
 
 static const int server_families[] = {AF_UNIX, AF_INET, AF_INET6, AF_NETLINK};
 
-/* What no check needs, whoever runs it, and who breaks out does. */
+/* System calls that help an attacker to escape the sandbox, and that no health check needs, even as root. */
 static const char *const hostile_calls[] = {
-    /* the kernel itself */
+    /* kernel and system administration */
     "init_module", "finit_module", "delete_module", "kexec_load", "kexec_file_load", "bpf", "perf_event_open",
     "userfaultfd", "io_uring_setup", "io_uring_enter", "io_uring_register", "reboot", "acct", "iopl", "ioperm",
     "modify_ldt", "vm86", "vm86old", "settimeofday", "clock_settime", "clock_settime64", "stime", "sethostname",
     "setdomainname", "swapon", "swapoff",
-    /* other processes */
+    /* access to other processes */
     "ptrace", "process_vm_readv", "process_vm_writev", "kcmp", "pidfd_getfd", "process_madvise",
     /* mounts and namespaces */
     "mount", "umount", "umount2", "pivot_root", "chroot", "mount_setattr", "move_mount", "open_tree", "fsopen",
     "fsconfig", "fsmount", "fspick", "unshare", "setns", "open_by_handle_at", NULL};
 
-/* ── strict: the name of the call in the log, then the end ── */
+/* ── strict mode: log the denied call and terminate ── */
 
-static char *call_names[CALLS_MAX]; /* a signal handler cannot ask for them */
+static char *call_names[CALLS_MAX]; /* resolved in advance, because the lookup is not async-signal-safe */
 
 static void find_names(void)
 {
@@ -101,8 +101,8 @@ static void find_names(void)
         call_names[i] = seccomp_syscall_resolve_num_arch(seccomp_arch_native(), i);
 }
 
-/* The signal comes from the refused call itself, so the log can be written to: nobody was interrupted in the middle of
- * it. */
+/* Handles SIGSYS. Logging is safe here, because the denied call raises the signal synchronously, so it does not
+ * interrupt the logger. */
 static void on_refused(int number, siginfo_t *info, void *context)
 {
     unsigned call = (unsigned)info->si_syscall;
@@ -111,7 +111,7 @@ static void on_refused(int number, siginfo_t *info, void *context)
               call < CALLS_MAX && call_names[call] != NULL ? call_names[call] : log_num(text, call), "reason",
               "the system call is not allowed and [server] sandbox is strict, so the server exits", NULL);
     signal(SIGSYS, SIG_DFL);
-    raise(SIGSYS); /* when this handler returns */
+    raise(SIGSYS); /* delivered when this handler returns */
 }
 
 static int watch_refused(void)
@@ -129,7 +129,7 @@ static int add_rules(scmp_filter_ctx filter, uint32_t action, const char *const 
     for (; rc == 0 && *calls != NULL; calls++) {
         int number = seccomp_syscall_resolve_name(*calls);
         rc = number == __NR_SCMP_ERROR ? 0 : seccomp_rule_add(filter, action, number, 0);
-        rc = rc == -EDOM ? 0 : rc; /* of another architecture */
+        rc = rc == -EDOM ? 0 : rc; /* Ignore calls that exist only on other architectures. */
     }
     return rc;
 }
@@ -164,18 +164,19 @@ static int load(scmp_filter_ctx filter, bool is_logged)
 {
     int rc = seccomp_attr_set(filter, SCMP_FLTATR_CTL_TSYNC, 1);
     if (rc == 0)
-        rc = seccomp_attr_set(filter, SCMP_FLTATR_CTL_LOG, is_logged); /* in the kernel's log */
+        rc = seccomp_attr_set(filter, SCMP_FLTATR_CTL_LOG, is_logged); /* report denied calls in the kernel log */
     if (rc == 0) {
-        /* Linux before 5.16 slows a filtered process down, lest it guess its own memory. It may read that anyway. */
+        /* Opt out of the slow speculative store bypass mitigation that Linux before 5.16 applies under seccomp. It
+         * protects only the process's own memory, which the process can read anyway. */
         rc = seccomp_attr_set(filter, SCMP_FLTATR_CTL_SSB, 1);
     }
     if (rc == 0)
-        rc = seccomp_attr_set(filter, SCMP_FLTATR_CTL_OPTIMIZE, 2); /* a tree: the table is long */
+        rc = seccomp_attr_set(filter, SCMP_FLTATR_CTL_OPTIMIZE, 2); /* use a binary tree for the long rule list */
     return rc == 0 ? seccomp_load(filter) : rc;
 }
 
-/* clone3 has its flags in memory, where no filter sees them. Without it the C library takes clone, for each thread:
- * nothing to be told of. */
+/* Makes clone3 fail with ENOSYS, because seccomp cannot inspect its flags, which are passed in memory. libc then falls
+ * back to clone. This happens for every new thread, so it is not logged. */
 static int do_without_clone3(void)
 {
     scmp_filter_ctx filter = seccomp_init(SCMP_ACT_ALLOW);

@@ -1,4 +1,4 @@
-/* What the process may do once its sockets are open: the system calls that it needs, with the rights that it has. */
+/* Once the sockets are open, restricts the process to the system calls it needs and prevents privilege escalation. */
 #ifndef SYS_SANDBOX_H
 #define SYS_SANDBOX_H
 
@@ -7,12 +7,12 @@
 #include "base/err.h"
 
 struct sandbox_options {
-    bool runs_programs; /* check scripts: all calls but those that no check needs */
-    bool is_strict;     /* a refused call ends the process */
+    bool runs_programs; /* The server runs scripts, so use a denylist of system calls instead of an allowlist. */
+    bool is_strict;     /* A denied system call terminates the process. */
 };
 
-/* For good, for all threads and for the programs that it starts. Called once, before the first byte from the network is
- * read. ERR_IO: the kernel, or this build, cannot; what could be given up is given up. */
+/* Permanently sandboxes all threads and future child processes. Call once, before reading from the network. Returns
+ * ERR_IO if the kernel or this build lacks support; restrictions that were already applied remain in force. */
 int sandbox_enter(const struct sandbox_options *o, struct err *e) MUST_CHECK;
 
 #endif

@@ -1,5 +1,4 @@
-/* One datagram to the socket that $NOTIFY_SOCKET names: a path, or, with a leading '@', a name in the abstract
- * namespace. */
+/* Each notification is one datagram to $NOTIFY_SOCKET, which is a path or, with a leading '@', an abstract name. */
 #include "config.h" /* _GNU_SOURCE */
 
 #include "sys/sd_notify.h"

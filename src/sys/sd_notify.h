@@ -1,16 +1,16 @@
-/* What the service manager is told (sd_notify(3), without its library). All of it is nothing when there is none. */
+/* Implements sd_notify(3) without libsystemd. Nothing is sent if there is no service manager. */
 #ifndef SYS_SD_NOTIFY_H
 #define SYS_SD_NOTIFY_H
 
-/* "READY=1", "STOPPING=1", also several lines. Failures are ignored: a manager that cannot hear must not stop the
- * server. */
+/* Sends one or more state lines, such as "READY=1". Errors are ignored, because an unreachable service manager must not
+ * stop the server. */
 void supervisor_tell(const char *state);
-/* Where it listens; NULL: there is none. */
+/* Returns the address of the service manager's socket, or NULL if there is none. */
 const char *supervisor_name(void);
-/* That of the server whose place this process takes: what systemd runs for a reload is not told. Before threads
- * start. */
+/* Sets the socket address. In an upgrade it comes from the old process, because systemd does not pass it to the reload
+ * command. Call before starting threads. */
 void supervisor_set_name(const char *name);
-/* RELOADING=1 with the time that Type=notify-reload asks for. */
+/* Sends RELOADING=1 with the timestamp that Type=notify-reload requires. */
 void supervisor_tell_reloading(void);
 
 #endif

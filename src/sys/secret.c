@@ -1,4 +1,4 @@
-/* A secret in a file that everybody may read is none, so that is refused before its content is looked at. */
+/* Permissions are checked before a file is read, because a world-readable file cannot protect a secret. */
 #include "config.h" /* _GNU_SOURCE */
 
 #include "sys/secret.h"
@@ -13,7 +13,7 @@
 #define PASSWORD_MAX      512
 #define PASSWORD_FILE_MAX 4096
 
-/* Reads until the end or `cap` bytes. Returns how many, -1 with errno. */
+/* Reads until end of file or `cap` bytes. Returns the byte count, or -1 with errno set. */
 static ssize_t read_some(int fd, char *out, size_t cap)
 {
     size_t len = 0;

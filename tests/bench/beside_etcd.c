@@ -1,17 +1,18 @@
-/* What etcd does by itself, beside what the registry makes of it, in one process and the same seconds:
+/* Compares plain etcd with rollcall on top of etcd. Both are measured from one process during the same period.
  *
  *     beside_etcd visible COUNT PAUSE_US ETCD_A ETCD_B NODE_A NODE_B
- *         Alternates two measurements, COUNT times each: from a put at member A until a watch at member B sees it, and
- *         from a REGISTER at node A until a WATCH at node B sees it. Members are host:port, nodes ports on 127.0.0.1.
+ *         Alternates two measurements, COUNT times each: from a put at member A until a watch at member B sees
+ *         it, and from a REGISTER at node A until a WATCH at node B sees it. Members are given as host:port, and
+ *         nodes as ports on 127.0.0.1.
  *     beside_etcd found COUNT PAUSE_US ETCD DNS
- *         Likewise from a put until a watch sees it, and from a put until DNS serves it. The server at that port
- *         imports plain:/bench, and each key is a service that has not been queried before.
+ *         Alternately measures from a put until a watch sees it, and from a put until DNS serves it. The server
+ *         at port DNS imports plain:/bench, and each key is a service that has not been queried before.
  *     beside_etcd batch SECONDS ETCD...
- *         Writes at the maximum rate, with ON_ITS_WAY concurrent transactions of BATCH puts per member.
+ *         Writes at the maximum rate, with TXNS_IN_FLIGHT concurrent transactions of BATCH puts per member.
  *     beside_etcd fill COUNT ETCD
- *         Likewise writes COUNT instances (a multiple of BATCH), ten per service, as self-registering programs do.
+ *         Writes COUNT instances (a multiple of BATCH), ten per service, as self-registering programs do.
  *
- * Prints a line of JSON; times in microseconds. */
+ * Prints one line of JSON. Latencies are in microseconds. */
 #include "config.h" /* _GNU_SOURCE */
 
 #include <arpa/inet.h>
@@ -30,14 +31,14 @@
 #include "tests/bench/latency.h"
 
 #define PREFIX      "/bench/"
-#define VALUE_BYTES 200 /* about what an instance takes */
+#define VALUE_BYTES 200 /* Approximate size of a stored instance. */
 #define BATCH       100
 #define ON_ITS_WAY  4
 #define MEMBERS_MAX 5
 #define TIMEOUT_MS  10000
-#define WARM        20 /* first ones, not counted */
+#define WARM        20 /* Number of initial rounds excluded from the results. */
 #define WORD_MAX    64
-#define ASK_NS      100000 /* between an answer without an address and the next question */
+#define ASK_NS      100000 /* Delay before repeating a query that returned no address. */
 
 static uint64_t now_ns(void)
 {
@@ -64,17 +65,17 @@ static struct etcd *client(struct ev_loop *loop, const char *endpoint)
 
 static char value[VALUE_BYTES];
 
-/* ── until it is visible elsewhere ── */
+/* ── Propagation latency between nodes ── */
 
 struct visible {
     struct ev_loop *loop;
     struct etcd *a;
     int node_a, node_b, dns;
-    char word[WORD_MAX]; /* what is waited for at B */
+    char word[WORD_MAX]; /* Unique string that identifies the current write. */
     bool is_answered, is_seen;
-    bool is_asking; /* DNS is to tell, not the watch */
+    bool is_asking; /* Detect the write by polling DNS instead of through the watch. */
     uint64_t begin, seen;
-    int64_t revision; /* of the latest put */
+    int64_t revision; /* etcd revision of the latest put. */
 };
 
 static void sees(struct visible *v, const void *bytes, size_t len)
@@ -106,7 +107,7 @@ static void on_put(void *arg, int code, const char *why, const struct etcd_txn_r
     v->is_answered = true;
 }
 
-/* Either of the nodes' connections. An event, or the answer to REGISTER, is far shorter than the buffer. */
+/* Handles input from either node. Watch events and REGISTER replies are far smaller than the buffer. */
 static void on_readable(struct ev_loop *loop, ev_io *w, int events)
 {
     struct visible *v = w->data;
@@ -161,12 +162,12 @@ static void on_pause_over(struct ev_loop *loop, ev_timer *timer, int events)
     ev_break(loop, EVBREAK_ONE);
 }
 
-/* One write at A until it is answered there and seen at B; then a pause. */
+/* Performs one write at A, waits until it is acknowledged and visible at B, records the latency, and pauses. */
 static void turn(struct visible *v, const char *kind, int number, void (*write)(struct visible *v, int number),
                  struct latency *out, double pause_s)
 {
     ev_timer pause;
-    /* another one in each process: to register the same again is no news */
+    /* Include the process ID, because repeating a registration from an earlier run would produce no watch event. */
     snprintf(v->word, sizeof(v->word), "%s-%d-%07d", kind, (int)getpid(), number);
     v->is_answered = v->is_seen = false;
     v->begin = now_ns();
@@ -180,7 +181,7 @@ static void turn(struct visible *v, const char *kind, int number, void (*write)(
     ev_run(v->loop, 0);
 }
 
-/* The watch tells of everything that follows. */
+/* Starts a watch on `b` that reports all later writes under PREFIX. */
 static void watch_all(struct visible *v, struct etcd *b)
 {
     put(v, 0);
@@ -233,9 +234,9 @@ static int visible(struct ev_loop *loop, char **argv)
     return EXIT_SUCCESS;
 }
 
-/* ── until DNS has it ── */
+/* ── Latency from etcd to DNS ── */
 
-/* RFC 1035 section 4.1: A of WORD.service.local */
+/* Sends an A query for <marker>.service.local (message format: RFC 1035 section 4.1). */
 static void ask(struct visible *v)
 {
     static const uint8_t header[12] = {0, 1, 1, 0, 0, 1}, end[] = "\7service\5local\0\0\1\0\1";
@@ -282,7 +283,8 @@ static int found(struct ev_loop *loop, char **argv)
     ev_io_init(&io, on_dns, v.dns, EV_READ);
     io.data = &v;
     ev_io_start(loop, &io);
-    memset(value, ' ', sizeof(value)); /* it may end in blanks, and is as long as other values then */
+    /* Pad the address with trailing spaces, which the importer accepts, to the size used in the other modes. */
+    memset(value, ' ', sizeof(value));
     memcpy(value, address, strlen(address));
     watch_all(&v, b);
     for (int i = 0; i < WARM + count; i++) {
@@ -299,12 +301,12 @@ static int found(struct ev_loop *loop, char **argv)
     return EXIT_SUCCESS;
 }
 
-/* ── as fast as it goes ── */
+/* ── Write throughput ── */
 
 struct batches {
     struct ev_loop *loop;
     uint64_t end, written, on_their_way, number;
-    uint64_t count; /* of instances; 0: other keys, until the end */
+    uint64_t count; /* Number of instances to write, or 0 to write filler keys until `end`. */
 };
 
 struct writer {

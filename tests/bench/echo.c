@@ -1,5 +1,5 @@
-/* The floor of a UDP server on this machine: receives batches and sends each datagram back at the size of a real
- * answer, without looking at it. What rollcalld costs beyond this is rollcalld's.
+/* A minimal UDP server that serves as the performance baseline. It receives datagrams in batches and, without parsing
+ * them, returns each at the size of a real DNS response. Any cost above this baseline is rollcalld's own overhead.
  *
  *     echo SECONDS LENGTH:SIZE...
  *         Prints its port on 127.0.0.1 and exits after SECONDS. A datagram of LENGTH bytes is sent back with SIZE
@@ -23,7 +23,7 @@ static uint8_t slots[BATCH][SLOT_STRIDE];
 static struct mmsghdr msgs[BATCH];
 static struct iovec iov[BATCH];
 static struct sockaddr_in peers[BATCH];
-static uint16_t sizes[SLOT_STRIDE + 1]; /* by length */
+static uint16_t sizes[SLOT_STRIDE + 1]; /* Response size, indexed by request length. */
 
 static int open_socket(void)
 {

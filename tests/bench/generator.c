@@ -1,25 +1,27 @@
-/* A load of DNS questions on loopback. Commands come on standard input, a line each; each is answered by a line of
- * JSON:
+/* DNS load generator for the loopback interface. It reads one command per line from standard input and prints one line
+ * of JSON for each.
  *
- *     generator NAMES_FILE [OTHERS_FILE]    (queries.h says what is in them)
+ *     generator NAMES_FILE [OTHERS_FILE]    See queries.h for the file format.
  *
- *     warm PORT                        asks each name until it is answered as expected; names may be built on demand
- *     saturate PORT SECONDS WINDOW CHECK   keeps WINDOW questions on their way: how many answers can there be?
- *     fresh PORT SECONDS WINDOW        the same, and the first letters of each name are others than ever before
- *     pace PORT SECONDS RATE CHECK     asks RATE times a second, on schedule: how long does an answer take?
- *     beside PORT SECONDS RATE OTHERS  the same, with OTHERS fresh names of the second file a second beside them; what
- *                                      became of those is "others"
- *     upstream                         opens the upstream of upstream.h, which answers while one of the above runs
+ *     warm PORT                             Queries each name until it gets the expected response, because the
+ *                                           server may build responses on demand.
+ *     saturate PORT SECONDS WINDOW CHECK    Measures throughput with WINDOW queries in flight.
+ *     fresh PORT SECONDS WINDOW             Like saturate, but rewrites the first letters to make each name unique.
+ *     pace PORT SECONDS RATE CHECK          Measures latency at a fixed RATE of queries per second.
+ *     beside PORT SECONDS RATE OTHERS       Like pace, plus OTHERS background queries per second for unique names
+ *                                           based on OTHERS_FILE. Their results are reported as "others".
+ *     upstream                              Starts the stub upstream (upstream.h), which responds while any of
+ *                                           the other commands runs.
  *
- * Names are drawn at random, each as likely, from a generator with a fixed seed. CHECK 1: each answer must be one,
- * without an error, and have as many records as expected; 0 (an echo): only its id counts. Questions leave from SOCKETS
- * ports.
+ * Names are chosen uniformly at random with a fixed seed. With CHECK 1, each response must be NOERROR and have the
+ * expected number of records. With CHECK 0, for the echo server, only the ID must match. Queries are sent from SOCKETS
+ * source ports.
  *
- * The generator never sleeps for an answer: a server that has to wake its client pays for that, and more when it is
- * fast (then the client waits more often).
+ * The generator busy-polls for responses. Waking a sleeping client would cost the server time, and would penalize a
+ * fast server most because its client sleeps more often.
  *
- * Times are counted from the moment at which a question was due, not from when it was sent: a generator that was held
- * up by a slow server would otherwise leave out just the questions that would have waited longest. */
+ * Latency is measured from a query's scheduled time, not its send time. This avoids coordinated omission, where a
+ * generator delayed by a slow server skips the queries that would have waited longest. */
 #include "config.h" /* _GNU_SOURCE */
 
 #include <arpa/inet.h>
@@ -37,21 +39,23 @@
 #include "tests/bench/queries.h"
 #include "tests/bench/upstream.h"
 
-#define SOCKETS     8 /* of a load */
-#define FRESH       8 /* letters */
+#define SOCKETS     8 /* Number of sockets per query stream. */
+#define FRESH       8 /* Number of letters rewritten to make a name unique. */
 #define FRESH_AT    13
 #define BATCH       64
 #define ANSWER_MAX  4096
 #define SLOTS_MAX   16384
-#define SLOTS_FEW   1024 /* enough for a window, and small enough for the cache */
+#define SLOTS_FEW   1024 /* Enough for one window, and small enough for the CPU cache. */
 #define SECOND_NS   1000000000ULL
-#define PATIENCE_NS (100 * 1000000ULL) /* without any answer: what is on its way is lost */
+#define PATIENCE_NS (100 * 1000000ULL) /* In-flight queries count as lost after this long without any response. */
 #define DRAIN_NS    (500 * 1000000ULL)
-#define SILENCE_NS  (5 * SECOND_NS)  /* the same without any answer: the server may not have run yet */
-#define WARM_NS     (10 * SECOND_NS) /* without any progress */
-#define SEED        0x9e3779b97f4a7c15ULL
+/* Replaces DRAIN_NS if no response has arrived at all, because the server may not have been scheduled yet. */
+#define SILENCE_NS (5 * SECOND_NS)
+#define WARM_NS    (10 * SECOND_NS) /* Warm-up ends after this long without progress. */
+#define SEED       0x9e3779b97f4a7c15ULL
 
-/* A question on its way. Its slot is the lower bits of its id: it is forgotten when `slots` later ones were asked. */
+/* An in-flight query, stored at the index given by the low bits of its ID. It counts as lost if its slot is reused
+ * before the response arrives. */
 struct asked {
     uint64_t due_ns;
     uint32_t name;
@@ -59,7 +63,7 @@ struct asked {
     bool open;
 };
 
-/* What became of the questions from one file. */
+/* Results for the queries from one names file. */
 struct tally {
     uint64_t sent, answers, wrong, missing, stray;
     struct latency latency;
@@ -77,16 +81,17 @@ struct lane {
 
 static struct queries queries, others;
 static struct tally count, others_count;
-static struct lane lanes[2 * SOCKETS]; /* the second half is for others */
+static struct lane lanes[2 * SOCKETS]; /* The second half sends the background queries. */
 static int n_lanes;
 static struct upstream upstream;
 static uint32_t n_fresh;
 static bool check;
 static unsigned slots = SLOTS_MAX;
 static uint64_t rng;
-static uint8_t *warm; /* by name: answered */
+static uint8_t *warm; /* Per-name flag, set once warm-up gets the expected response. */
 static uint64_t warm_left;
-static uint16_t size_least[QUERY_MAX], size_most[QUERY_MAX]; /* of answers, by the length of the question */
+/* Smallest and largest response size, indexed by query length. */
+static uint16_t size_least[QUERY_MAX], size_most[QUERY_MAX];
 
 static uint8_t out[BATCH][QUERY_MAX], in[BATCH][ANSWER_MAX];
 static struct iovec out_iov[BATCH], in_iov[BATCH];
@@ -152,7 +157,7 @@ static void give_up(struct lane *l, struct asked *a)
     l->tally->missing++;
 }
 
-/* Sends n <= BATCH questions for names[], which were due at due_ns. What the kernel does not take is missing. */
+/* Sends n <= BATCH queries for names[], scheduled for due_ns. Queries that the kernel rejects count as lost. */
 static void ask(struct lane *l, const uint32_t *names, unsigned n, uint64_t due_ns)
 {
     for (unsigned i = 0; i < n; i++) {
@@ -174,13 +179,13 @@ static void ask(struct lane *l, const uint32_t *names, unsigned n, uint64_t due_
     for (unsigned at = 0; at < n;) {
         int sent = sendmmsg(l->fd, out_msgs + at, n - at, 0);
         if (sent < 0 && errno != EINTR && errno != ECONNREFUSED)
-            return; /* given up by and by, as if lost on the way */
+            return; /* The unsent queries are later counted as lost. */
         at += sent > 0 ? (unsigned)sent : 0;
     }
 }
 
-/* Questions for n <= BATCH random names. Picked first and fetched meanwhile: a million queries do not fit the caches.
- */
+/* Sends queries for n <= BATCH random names. The messages are prefetched first, because a million of them do not fit in
+ * the CPU caches. */
 static void ask_any(struct lane *l, unsigned n, uint64_t due_ns)
 {
     uint32_t names[BATCH];
@@ -226,7 +231,7 @@ static void take(struct lane *l, const uint8_t *answer, size_t len, uint64_t at_
     latency_add(&l->tally->latency, at_ns > a->due_ns ? at_ns - a->due_ns : 0);
 }
 
-/* What has arrived, without waiting. */
+/* Processes pending responses without blocking. Returns how many were received. */
 static unsigned hear(struct lane *l)
 {
     upstream_serve(&upstream);
@@ -271,7 +276,8 @@ static void print_tally(const struct tally *t)
     printf(", \"p999\": %.1f, \"max\": %.1f", latency_us(l, 0.999), (double)l->max_ns / 1000);
 }
 
-/* answers: of the `seconds`; all_answers: also those that came while the last questions were waited for. */
+/* Prints the results as JSON. "answers" counts responses within the measured period; "all_answers" also includes those
+ * received while draining afterwards. */
 static void print_counts(double seconds, uint64_t answers)
 {
     printf("{\"seconds\": %.6f, \"answers\": %" PRIu64 ", ", seconds, answers);
@@ -304,12 +310,13 @@ static void saturate(uint16_t port, double seconds, unsigned window, bool is_fre
             heard = now;
         }
     }
-    uint64_t answers = count.answers; /* those that drain() hears came when the server was no longer busy */
+    /* Exclude the responses that drain() receives, because the server is no longer saturated by then. */
+    uint64_t answers = count.answers;
     drain();
     print_counts((double)(now - start) / 1e9, answers);
 }
 
-/* Asks one question after the other, each when it is due, up to now; what is left is due later. */
+/* A fixed-rate query schedule. send_due() sends every query whose scheduled time has passed. */
 struct schedule {
     uint64_t start_ns, n, total;
     double rate;
@@ -328,7 +335,8 @@ static void keep_to(struct schedule *s)
 
 static void pace(uint16_t port, double seconds, double rate, double rate_of_others)
 {
-    lanes_open(port, SLOTS_MAX, others.n > 0 ? 2 * SOCKETS : SOCKETS); /* the same work, whatever the rate is */
+    /* Poll the background sockets even at a rate of 0, so that the generator's overhead is the same in all runs. */
+    lanes_open(port, SLOTS_MAX, others.n > 0 ? 2 * SOCKETS : SOCKETS);
     uint64_t start = now_ns();
     struct schedule s = {.start_ns = start, .total = (uint64_t)(seconds * rate), .rate = rate, .lanes = lanes};
     struct schedule beside = {.start_ns = start,
@@ -346,8 +354,8 @@ static void pace(uint16_t port, double seconds, double rate, double rate_of_othe
     print_counts(took, count.answers);
 }
 
-/* One pass over the names that were not answered yet, with few on their way so that none is dropped for want of room.
- */
+/* Queries each name that has not been answered yet. Few queries are in flight at a time, so that socket buffers do not
+ * overflow. */
 static void warm_pass(struct lane *l)
 {
     uint32_t names[BATCH];

@@ -1,10 +1,10 @@
-/* The hot path without sockets: the same function that the workers call, on prepared queries.
+/* Benchmarks the query path without sockets, by passing prepared queries to the function that the workers call.
  *
- *     hotbench            prints the rows that there are
- *     hotbench ROW N      answers N batches of the row; prints queries and nanoseconds per query
+ *     hotbench            Lists the benchmark cases (rows).
+ *     hotbench ROW N      Processes N batches, then prints the query count and the nanoseconds per query.
  *
- * `measured` holds what a batch costs and nothing else: tests/bench/instructions counts it under callgrind. Keys, seeds
- * and order are fixed, so each run executes the same instructions. */
+ * measured() contains only the processing of one batch; tests/bench/instructions counts its instructions under
+ * callgrind. Keys, seeds and order are fixed, so every run executes the same instructions. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -20,13 +20,13 @@
 
 struct row {
     const char *name, *service;
-    uint32_t n_services; /* more than 1: their names are asked at random; instances lie in each */
+    uint32_t n_services; /* If above 1, each query picks a random service. Each service has n_instances. */
     uint32_t n_instances;
     uint16_t type;
     bool has_edns, is_tcp, is_missing, has_cookie, is_cookie_answered;
-    bool is_outside;  /* a name of others, whose answer is in the forwarder's cache */
-    bool has_regions; /* there are four, with so many instances in each; the clients are in one of them */
-    bool is_spilling; /* where half of the instances failed */
+    bool is_outside;  /* Query an out-of-zone name that is in the forwarder's cache. */
+    bool has_regions; /* Use four regions with n_instances each. All clients are in one region. */
+    bool is_spilling; /* Half of the instances in the clients' region are unhealthy. */
 };
 
 static const struct row rows[] = {
@@ -62,7 +62,7 @@ static const struct row rows[] = {
 
 static struct scene scene;
 static struct rng rng = {.state = 1};
-static struct forward *forward; /* of rows with is_outside */
+static struct forward *forward; /* Used only by the out-of-zone cases. */
 static uint16_t sent_id;
 
 struct bench {
@@ -83,7 +83,7 @@ static void service_name(const struct row *row, uint32_t i, char out[64])
 
 #define REGIONS 4
 
-/* 127.0.0.0/8 is in the first. */
+/* Returns the region configuration. The first region contains 127.0.0.0/8, and therefore the clients. */
 static struct regions_options regions(const struct row *row)
 {
     static struct config_region list[REGIONS];
@@ -95,7 +95,7 @@ static struct regions_options regions(const struct row *row)
     return (struct regions_options){.regions = list, .n = row->has_regions ? REGIONS : 0, .threshold = 70};
 }
 
-/* The instances of the other regions. */
+/* Registers n_instances instances in each region. */
 static void populate_regions(const struct row *row)
 {
     for (uint32_t i = 0; i < REGIONS * row->n_instances; i++) {
@@ -131,7 +131,7 @@ static void populate(const struct row *row)
         }
     }
     must(scene_flush(&scene) == 0);
-    /* names are built when they are asked for */
+    /* Query each name once, because response templates are built on first use. */
     for (uint32_t s = 0; s < (row->n_services > 0 ? row->n_services : 1); s++) {
         char service[64], name[128];
         service_name(row, s, service);
@@ -153,7 +153,7 @@ static size_t random_query(const struct row *row, uint8_t *packet)
                                                      .option = row->has_cookie ? 10 : 0});
 }
 
-/* ── an upstream that answers once ── */
+/* ── Stub upstream for priming the cache ── */
 
 static bool on_open(void *arg, uint32_t path, const struct forward_server *to, bool is_tcp)
 {
@@ -178,7 +178,7 @@ static uint64_t on_draw(void *arg)
     return rng_u64(&rng);
 }
 
-/* Fills the cache with the answer to the row's question: one address. */
+/* Primes the forwarder's cache with a one-address response to the row's query. */
 static void fill_cache(const struct row *row)
 {
     static const struct forward_hooks hooks = {

@@ -1,8 +1,9 @@
-/* Load for an HTTP server: http_load HOST PORT CONNECTIONS SECONDS METHOD TARGET [BODY]
+/* HTTP load generator: http_load HOST PORT CONNECTIONS SECONDS METHOD TARGET [BODY]
  *
- * Each connection has one request on its way. "@" in target and body is the number of the request. With 0 seconds each
- * sends one request only: "waiting" is printed when all are sent, and the program ends when all have a reply, which for
- * a stream of events is its first change. The last line is JSON: requests, seconds, errors (replies other than 200). */
+ * Each connection has one request in flight. "@" in TARGET and BODY is replaced by the request number. If SECONDS is 0,
+ * each connection sends a single request; the program prints "waiting" once all are sent and exits when all have a
+ * response. For an event stream, the first change event counts as the response. The last output line is JSON with
+ * requests, seconds and errors (responses with a status other than 200). */
 #include "config.h" /* _GNU_SOURCE */
 
 #include <arpa/inet.h>
@@ -50,7 +51,7 @@ static double now_s(void)
     return (double)t.tv_sec + (double)t.tv_nsec / 1e9;
 }
 
-/* Copies `from`, "@" as the number. */
+/* Copies `from` to `out`, replacing each "@" with `number`. Returns the length. */
 static size_t expand(const char *from, unsigned long number, char *out)
 {
     size_t len = 0;
@@ -75,7 +76,7 @@ static void send_next(struct load *l, struct connection *c)
         die("send");
 }
 
-/* The head is whole: how much follows? */
+/* Parses the complete response header for the status and the body length. */
 static void read_head(struct load *l, struct connection *c)
 {
     const char *length = strcasestr(c->head, "\r\nContent-Length:");
@@ -90,7 +91,8 @@ static void read_head(struct load *l, struct connection *c)
     c->in_body = true;
 }
 
-/* Takes what came. True: the reply is complete, and nothing is left, since nothing more was asked for. */
+/* Consumes received bytes and returns true once the response is complete. No bytes can follow it, because requests are
+ * not pipelined. */
 static bool take(struct load *l, struct connection *c, const char *data, size_t len)
 {
     while (!c->in_body && len > 0 && c->head_len < HEAD_MAX) {
@@ -103,7 +105,7 @@ static bool take(struct load *l, struct connection *c, const char *data, size_t 
     }
     if (!c->in_body)
         return false;
-    if (c->is_stream) { /* the server writes an event as a whole */
+    if (c->is_stream) { /* The server writes each event in one piece, so no reassembly is needed. */
         c->in_body = memmem(data, len, "event: change\n", 14) == NULL;
         return !c->in_body;
     }

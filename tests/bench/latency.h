@@ -1,4 +1,4 @@
-/* A histogram of times with 3 % resolution: 32 steps in each power of two of nanoseconds. */
+/* A latency histogram in nanoseconds with 16 buckets per power of two, which gives a resolution of 3 to 6 %. */
 #ifndef BENCH_LATENCY_H
 #define BENCH_LATENCY_H
 
@@ -26,7 +26,7 @@ static inline void latency_add(struct latency *l, uint64_t ns)
     l->n++;
 }
 
-/* The time that `share` (0.99) of all needed at most. 0 if there were none. */
+/* Returns the latency at `quantile` (for example 0.99) in microseconds, or 0 if there are no samples. */
 static inline double latency_us(const struct latency *l, double share)
 {
     uint64_t seen = 0, wanted = (uint64_t)((double)l->n * share);

@@ -1,16 +1,16 @@
-/* A load of changes by the rollcall protocol, on one pipelined connection, or on several:
+/* Generates registry changes over the rollcall protocol, on one or more pipelined connections.
  *
  *     load [-c CONNECTIONS] [-w WINDOW] TO WHAT FIRST COUNT RATE SECONDS [WORD...]
  *
- * TO is a port of 127.0.0.1, or the path of a Unix socket. A connection has at most WINDOW requests on their way; with
- * 1 it waits for each answer. WHAT is one of the rows of `kinds`. The instances are numbered; each request is about the
- * next one of FIRST ... FIRST + COUNT - 1, in circles. RATE requests a second, on schedule; 0: as fast as the server
- * takes them. Ends after SECONDS, or after one circle if that is 0. WORDs are appended to each REGISTER. Prints a line
- * of JSON.
+ * TO is a port on 127.0.0.1 or the path of a Unix socket. WINDOW limits the requests in flight per connection; 1
+ * disables pipelining. WHAT names an entry of `workloads`. Requests cycle through the instances numbered FIRST to FIRST
+ * + COUNT - 1. RATE is in requests per second, or 0 for the maximum rate. The run ends after SECONDS, or after one
+ * cycle if SECONDS is 0. The WORDs are appended to each REGISTER. Prints one line of JSON.
  *
- * Instance i is of service svc-<i / 10> (with six digits; "big" for big, flap and pass), with the address 10.x.y.z made
- * of the 21 lower bits of i, seven in each of x, y, z, plus 100: so that all names of a kind have one length. Its id is
- * the server's default, 10-x-y-z-8080. tests/bench/names.py knows this, too. */
+ * Instance i belongs to service svc-<i / 10>, padded to six digits, or to "big" in the workloads big, flap and pass.
+ * Its address is 10.x.y.z, where x, y and z are each 100 plus seven of the low 21 bits of i, so that all names of a
+ * kind have the same length. Its ID is the server's default, 10-x-y-z-8080. tests/bench/names.py uses the same
+ * scheme. */
 #include "config.h" /* _GNU_SOURCE */
 
 #include <arpa/inet.h>
@@ -30,7 +30,7 @@
 
 #define OUT_MAX         (256 * 1024)
 #define REQUEST_MAX     1024
-#define OPEN_MAX        8192 /* requests on their way, of a connection */
+#define OPEN_MAX        8192 /* Maximum number of in-flight requests per connection. */
 #define CONNECTIONS_MAX 256
 #define SECOND_NS       1000000000ULL
 #define TICK_NS         1000000ULL
@@ -40,12 +40,12 @@
 #define STRIDE          7919
 
 struct load {
-    uint64_t first, n, epoch; /* epoch: seconds, when the load began */
+    uint64_t first, n, epoch; /* `epoch` is the Unix time at which the run started, in seconds. */
     const char *words;
     int (*write)(const struct load *l, char *to, uint64_t k);
     size_t n_connections, window;
     int epoll_fd;
-    uint64_t due; /* requests that should have been sent by now */
+    uint64_t due; /* Number of requests that should have been sent by now. */
     uint64_t sent, replies, errors, longest_ns;
     char first_error[256], in[OUT_MAX];
 };
@@ -56,8 +56,8 @@ struct connection {
     uint64_t sent, replies;
     char out[OUT_MAX], line[512];
     size_t out_len, line_len, skip;
-    uint64_t parts;           /* of the reply that is being read, still to come */
-    uint64_t times[OPEN_MAX]; /* when requests were made */
+    uint64_t parts;           /* RESP elements still expected in the current reply. */
+    uint64_t times[OPEN_MAX]; /* Creation times of the in-flight requests, in nanoseconds. */
 };
 
 static uint64_t now_ns(void)
@@ -67,7 +67,7 @@ static uint64_t now_ns(void)
     return (uint64_t)t.tv_sec * SECOND_NS + (uint64_t)t.tv_nsec;
 }
 
-/* ── requests: the k-th one of a kind ── */
+/* ── Workloads: each function formats the k-th request ── */
 
 #define X(i) (100 + (unsigned)((i) >> 14 & 127))
 #define Y(i) (100 + (unsigned)((i) >> 7 & 127))
@@ -91,7 +91,8 @@ static int write_renew(const struct load *l, char *to, uint64_t k)
     return snprintf(to, REQUEST_MAX, "RENEW svc-%06llu 10-%u-%u-%u-8080\r\n", i / PER_SERVICE, X(i), Y(i), Z(i));
 }
 
-/* The same instance at another port: another one in each circle and in each second in which a load begins. */
+/* Re-registers an instance with a new port. The port depends on the cycle and on the run's start time, so that each
+ * request is a real change. */
 static int write_replace(const struct load *l, char *to, uint64_t k)
 {
     unsigned long long i = number(l, k);
@@ -100,7 +101,7 @@ static int write_replace(const struct load *l, char *to, uint64_t k)
                     X(i), Y(i), Z(i), port, X(i), Y(i), Z(i), l->words);
 }
 
-/* Instances that come and, CHURN_STAY arrivals later, go; of services whose names nobody asks for. */
+/* Registers instances and deregisters each one CHURN_STAY instances later. Their services are never queried. */
 static int write_churn(const struct load *l, char *to, uint64_t k)
 {
     bool goes = k % 2 == 1 && k / 2 >= CHURN_STAY;
@@ -113,8 +114,8 @@ static int write_churn(const struct load *l, char *to, uint64_t k)
                     l->words);
 }
 
-/* By turns: a renewal, a replacement, a renewal, an arrival or a departure. The stride, a prime, spreads them over all
- * services. */
+/* Repeats the sequence: renewal, replacement, renewal, registration or deregistration. The prime stride spreads the
+ * requests over all services. */
 static int write_mix(const struct load *l, char *to, uint64_t k)
 {
     uint64_t step = k / 4, i = step * STRIDE % l->n;
@@ -141,7 +142,7 @@ static int write_pass(const struct load *l, char *to, uint64_t k)
     return write_flap(l, to, 2 * k + 1);
 }
 
-/* 127.1.y.z, an address of its own for each, at the port that is the first of the words. */
+/* Registers a health check target with a unique address 127.1.y.z. The first WORD argument is its port. */
 static int write_target(const struct load *l, char *to, uint64_t k)
 {
     unsigned long long i = number(l, k);
@@ -158,7 +159,7 @@ static const struct {
     {"flap", write_flap},         {"pass", write_pass},   {"target", write_target},
 };
 
-/* ── replies: counted, not read ── */
+/* ── Reply counting ── */
 
 static void reply_done(struct connection *c)
 {
@@ -175,10 +176,11 @@ static void note_error(struct load *l, const char *line)
         return;
     snprintf(l->first_error, sizeof(l->first_error), "%.200s", line);
     for (char *c = strpbrk(l->first_error, "\"\\"); c != NULL; c = strpbrk(c, "\"\\"))
-        *c = '\''; /* it becomes JSON */
+        *c = '\''; /* Keep the message safe to embed in a JSON string. */
 }
 
-/* RESP2: each line is one part of a reply, an array announces more parts, a bulk string has bytes behind its line. */
+/* Handles one RESP2 line. Each line is one element of a reply; an array header adds further elements, and a bulk string
+ * header is followed by a payload to skip. */
 static void take_line(struct connection *c)
 {
     c->parts = c->parts > 0 ? c->parts - 1 : 0;
@@ -216,7 +218,7 @@ static void take(struct connection *c, const char *at, size_t len)
     }
 }
 
-/* ── the connections ── */
+/* ── Connections ── */
 
 static void die(const char *what)
 {
@@ -229,7 +231,7 @@ static bool has_room(const struct connection *c)
     return c->sent - c->replies < c->load->window && c->out_len + REQUEST_MAX <= OUT_MAX;
 }
 
-/* Appends requests until all that are due were sent, the connection has enough on its way, or the buffer is full. */
+/* Queues requests until none is due, the connection's window is full, or the output buffer is full. */
 static void make_requests(struct connection *c)
 {
     struct load *l = c->load;
@@ -257,7 +259,7 @@ static void speak(struct connection *c)
     flush(c);
 }
 
-/* Reads until there is no more: epoll tells of new bytes once. */
+/* Reads until the socket is drained, because epoll is edge-triggered. */
 static void hear(struct connection *c)
 {
     struct load *l = c->load;
@@ -272,7 +274,7 @@ static void hear(struct connection *c)
     } while (n == (ssize_t)sizeof(l->in) || (n == -1 && errno == EINTR));
 }
 
-/* Only connections that something has happened to are looked at: this process must not be what is measured. */
+/* Services only the connections that are ready, so that the load generator does not become the bottleneck. */
 static void wait_and_hear(const struct load *l, int wait_ms)
 {
     struct epoll_event events[CONNECTIONS_MAX];
@@ -289,7 +291,7 @@ static void wait_and_hear(const struct load *l, int wait_ms)
     }
 }
 
-/* Those of this millisecond. */
+/* Sends requests until `due` have been sent in total, or all connections are full. */
 static void send_due(struct load *l, struct connection *all, uint64_t due)
 {
     l->due = due;
@@ -297,7 +299,7 @@ static void send_due(struct load *l, struct connection *all, uint64_t due)
         speak(&all[i]);
 }
 
-/* At a rate the requests of each millisecond are sent together. */
+/* Runs the workload and prints the results. At a fixed rate, requests are sent in one batch per millisecond. */
 static void run(struct load *l, struct connection *all, double rate, double seconds)
 {
     uint64_t start = now_ns(), end = seconds > 0 ? start + (uint64_t)(seconds * 1e9) : UINT64_MAX;
@@ -315,7 +317,7 @@ static void run(struct load *l, struct connection *all, double rate, double seco
         }
         wait_and_hear(l, is_early ? 0 : PATIENCE_MS);
     }
-    l->due = l->sent; /* no more */
+    l->due = l->sent; /* Stop sending, and wait for the outstanding replies. */
     while (l->replies < l->sent)
         wait_and_hear(l, PATIENCE_MS);
     printf("{\"seconds\": %.6f, \"requests\": %llu, \"errors\": %llu, \"longest_ms\": %.1f, \"first_error\": \"%s\"}\n",

@@ -1,6 +1,7 @@
-/* What it costs the control thread to tell somebody that a rack has failed: the longest stretch, which is how long
- * everything else waits. `make bench-notify` prints a table. The receivers hang for ten minutes: nothing comes back
- * from them, until each try is given up. Then they hear of all of it, and somebody silences them. */
+/* Measures the control thread's cost of alerting on a mass failure, such as the loss of a rack. The main result is the
+ * longest event loop iteration, which delays all other work. The receivers hang for ten minutes, so that every delivery
+ * times out. They then recover and receive all alerts, and finally a silence is added. `make bench-notify` prints a
+ * table. */
 #include <stdio.h>
 #include <string.h>
 #include <time.h>
@@ -26,10 +27,10 @@ struct story {
     struct {
         const char *notifier;
         uint64_t id, ends_ms;
-    } ways[NOTIFIERS]; /* id 0: free */
-    bool is_up;        /* the receivers */
+    } ways[NOTIFIERS]; /* Deliveries in progress. An ID of 0 marks a free slot. */
+    bool is_up;        /* Whether the receivers accept deliveries. */
     unsigned sent, kept, bytes;
-    double longest_s, change_s; /* of a turn; of all changes */
+    double longest_s, change_s; /* CPU time of the longest iteration, and total for all changes. */
 };
 
 static double cpu_s(void)
@@ -136,7 +137,7 @@ static void run(const struct row *r, const struct config *c)
     }
     s.scene.change = on_change;
     s.scene.change_arg = &s;
-    for (unsigned i = 0; i < r->instances; i++) { /* within a second */
+    for (unsigned i = 0; i < r->instances; i++) { /* Fail all instances within one second. */
         name(service, id, i);
         scene_report(&s.scene, service, id, CHECK_CRITICAL);
         if (i % (r->instances / 100) == 0) {

@@ -1,6 +1,6 @@
-/* What the publisher costs on one thread: the memory of an instance while nobody asks and when everybody does, a
- * reload, and building the answer of one large service. `make bench-publisher` prints a table; nothing is compared with
- * a bar here. */
+/* Benchmarks the publisher on one thread: memory per instance with no names and with all names cached, reload time, and
+ * the time to build the response for one large service. `make bench-publisher` prints a table. No thresholds are
+ * enforced. */
 #include <inttypes.h>
 #include <malloc.h>
 #include <stdio.h>
@@ -37,7 +37,7 @@ static size_t heap_bytes(void)
     return m.uordblks + m.hblkhd;
 }
 
-static bool is_publishing; /* false: the publisher is to take all from the registry later */
+static bool is_publishing; /* While false, changes are skipped; the publisher does a full sync later. */
 
 static void carry_out(void)
 {
@@ -100,7 +100,7 @@ static size_t query(uint8_t *packet, const char *text)
     return (size_t)(w.at - packet);
 }
 
-/* Asks; true if the answer was there. */
+/* Queries `name`. Returns true if the response was cached, or false if the query was deferred. */
 static bool ask(const char *name)
 {
     uint8_t packet[DNS_UDP_MAX];
@@ -124,7 +124,7 @@ static void configure(uint32_t ttl_s)
         .domains = &domain, .n_domains = 1, .ttl_min_s = 1, .ttl_s = ttl_s, .negative_ttl_s = 5};
     rc = publish_configure(publisher, &o, NOW_MS);
     must(rc == 0);
-    flush(); /* frees what no reader holds */
+    flush(); /* Frees retired data that no reader references. */
 }
 
 static void tell_bytes(const char *what, size_t bytes)
@@ -156,7 +156,7 @@ static void bench_cold(void)
     tell_bytes("publisher, per instance, all cold", heap_bytes() - before);
 }
 
-/* The TTL of the name servers is enough for a new world. */
+/* Times a reload that changes the NS record TTL, which forces a new snapshot, and then a reload without changes. */
 static void bench_reload(const char *what)
 {
     static uint32_t ttl_s = 5;

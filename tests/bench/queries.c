@@ -22,7 +22,7 @@ static uint16_t type_number(const char *name)
     return 0;
 }
 
-/* 0: a label is too long or empty. */
+/* Encodes a query and returns its length, or 0 if a label is empty or too long. */
 static uint16_t query_write(uint8_t *at, const char *name, uint16_t type)
 {
     static const uint8_t header[12] = {[2] = 0x01, [5] = 1, [11] = 1};
@@ -45,7 +45,7 @@ static uint16_t query_write(uint8_t *at, const char *name, uint16_t type)
     return (uint16_t)(at + sizeof(question) + sizeof(opt) - start);
 }
 
-/* First pass: how many lines, and how long the longest name is. */
+/* First pass: counts the lines and derives the entry size from the longest name. */
 static void measure(struct queries *q, FILE *f)
 {
     char line[QUERY_MAX];

@@ -1,8 +1,9 @@
-/* Ready-made DNS questions, so that asking one costs the generator a copy: a list of names, a line each,
+/* Pre-encoded DNS queries, so that the generator only has to copy them. The input file has one query per line:
  *
- *     NAME TYPE COUNT        web.service.local SRV 10
+ *     NAME TYPE COUNT        for example: web.service.local SRV 10
  *
- * TYPE: A, AAAA, SRV, TXT. COUNT: records that the answer section must have. All carry EDNS (1232 bytes). */
+ * TYPE is A, AAAA, SRV or TXT. COUNT is the expected number of answer records. All queries use EDNS with a UDP size of
+ * 1232 bytes. */
 #ifndef BENCH_QUERIES_H
 #define BENCH_QUERIES_H
 
@@ -11,7 +12,7 @@
 
 #define QUERY_MAX 320
 
-/* At a multiple of queries.stride bytes. `bytes` is a message with the id 0. */
+/* One encoded query. `bytes` is a DNS message with ID 0. Entries are stored queries.stride bytes apart. */
 struct query {
     uint16_t len, expect;
     uint8_t bytes[];
@@ -22,8 +23,7 @@ struct queries {
     size_t n, stride;
 };
 
-/* Ends the program with a message if the file is not as it should be. Freed by nobody: the list lives as long as the
- * program. */
+/* Loads the file, or exits with an error message if it is invalid. The list is never freed. */
 void queries_read(struct queries *q, const char *path);
 
 static inline const struct query *queries_at(const struct queries *q, size_t i)

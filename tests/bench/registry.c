@@ -1,7 +1,7 @@
-/* What the registry costs on one thread, without a loop around it, with a million instances in a hundred thousand
- * services: memory, registrations, renewals, the end of all leases at once, a session of very many, start and stop.
- * `make bench-registry` prints a table. What comes in slices is also timed slice by slice: the longest is
- * how long everything else waits. */
+/* Benchmarks the registry on one thread without an event loop, using a million instances in 100,000 services. It covers
+ * memory use, registration, renewal, simultaneous expiry of all leases, closing a large session, startup and shutdown.
+ * Incremental work is also timed per slice, because the longest slice determines how long other work is delayed. `make
+ * bench-registry` prints a table. */
 #include <inttypes.h>
 #include <malloc.h>
 #include <stdio.h>
@@ -18,7 +18,7 @@
 #define SESSION_OF   100000
 #define LEASE_MS     30000
 #define AHEAD        16
-#define EXPIRY_SLICE 256 /* as config/options.c has it */
+#define EXPIRY_SLICE 256 /* Same value as in config/options.c. */
 
 static const struct registry_options options = {.lease_default_ms = LEASE_MS,
                                                 .lease_min_ms = 1000,
@@ -35,8 +35,8 @@ static struct effects effects;
 static uint64_t instances;
 static struct name {
     char service[32], id[32], address[16];
-} * names;               /* of each instance */
-static double longest_s; /* of the stretches since it was last set to 0 */
+} * names;               /* Precomputed names, indexed by instance number. */
+static double longest_s; /* CPU time of the longest slice since the last report. */
 
 static double seconds_of(clockid_t clock)
 {
@@ -50,8 +50,8 @@ static double seconds(void)
     return seconds_of(CLOCK_MONOTONIC);
 }
 
-/* A stretch of work that nothing else comes between. By CPU time: on the wall the longest of many is when another
- * process had the core. */
+/* Starts timing one uninterrupted slice of work. Uses CPU time, because the maximum wall time would mostly reflect
+ * preemption by other processes. */
 static double stretch_begin(void)
 {
     return seconds_of(CLOCK_THREAD_CPUTIME_ID);
@@ -95,7 +95,7 @@ static void step(const struct event *ev, uint64_t now_ms)
     must(rc == 0);
 }
 
-/* Commits what the effects ask for. Returns how many instances left. */
+/* Reports every pending store write as committed. Returns the number of instances removed. */
 static uint64_t commit(uint64_t now_ms)
 {
     static uint64_t tickets[EXPIRY_SLICE + 1];
@@ -175,7 +175,8 @@ static void bench_renew(const char *what, bool is_random, uint64_t now_ms)
     for (uint64_t i = 0; i < rounds + AHEAD; i++) {
         const struct name *at = i >= AHEAD ? ahead[i % AHEAD] : NULL;
         ahead[i % AHEAD] = &names[is_random ? rng_u64(&rng) % instances : i % instances];
-        __builtin_prefetch(ahead[i % AHEAD]->service); /* a server has just read them from a socket */
+        /* In the server the names are in the CPU cache, because they were just read from a socket. */
+        __builtin_prefetch(ahead[i % AHEAD]->service);
         __builtin_prefetch(ahead[i % AHEAD]->id);
         if (at == NULL)
             continue;
@@ -187,7 +188,7 @@ static void bench_renew(const char *what, bool is_random, uint64_t now_ms)
     tell(what, rounds, from);
 }
 
-/* Deadlines that have moved: every timer fires, and is set again. */
+/* Renewals have extended all leases, so every timer fires at its original deadline and is rearmed. */
 static void bench_timers(uint64_t now_ms)
 {
     const struct event tick = {.type = EVENT_TIME};
@@ -201,7 +202,7 @@ static void bench_timers(uint64_t now_ms)
     tell("timers of instances that have renewed", instances, from);
 }
 
-/* Every instance at once. */
+/* Expires all leases at the same time. */
 static void bench_flood(uint64_t now_ms)
 {
     const struct event tick = {.type = EVENT_TIME};

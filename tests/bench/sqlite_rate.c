@@ -1,10 +1,10 @@
-/* What SQLite alone takes on this disk: the rows that a server has stored, written again by one thread, GROUP upserts
- * in each transaction, with the store's own settings (WAL, synchronous = FULL).
+/* Measures the baseline write rate of SQLite on this disk. One thread rewrites the rows of a server's database, with
+ * GROUP upserts per transaction and the same settings as the store (WAL, synchronous = FULL).
  *
  *     sqlite_rate SOURCE TARGET GROUP
  *
- * Schema and rows of the table `instance` come from SOURCE, so they are the server's whatever its version; TARGET must
- * not exist. They are read before the clock starts. Prints a line of JSON. */
+ * The schema and the rows of the `instance` table are read from SOURCE before timing starts, so they match any server
+ * version. TARGET must not exist. Prints one line of JSON. */
 #include "config.h" /* _GNU_SOURCE */
 
 #include <sqlite3.h>
@@ -16,7 +16,7 @@
 #define SQL_MAX 256
 
 struct rows {
-    sqlite3_value **values; /* n rows of `columns` each */
+    sqlite3_value **values; /* `n` rows of `columns` values each. */
     size_t n, cap;
     int columns;
 };
@@ -49,7 +49,7 @@ static void exec(sqlite3 *db, const char *sql)
         die(db, sql);
 }
 
-/* Tables and indexes, in the order in which they were made. */
+/* Copies the table and index definitions in creation order. */
 static void copy_schema(sqlite3 *from, sqlite3 *to)
 {
     sqlite3_stmt *s = prepare(from, "SELECT sql FROM sqlite_schema WHERE sql IS NOT NULL ORDER BY rowid");

@@ -1,7 +1,7 @@
-/* What 10,000 HTTP checks meet: a server on all addresses of the loopback interface that answers each request with 200
- * and keeps the connection.
+/* Target server for the benchmark of 10,000 HTTP health checks. It listens on all loopback addresses, responds to every
+ * request with status 200, and keeps connections open.
  *
- *     target: prints its port, ends with its standard input, and then prints "CONNECTIONS REQUESTS" */
+ * The program prints its port at startup. When standard input closes, it prints "CONNECTIONS REQUESTS" and exits. */
 #include "config.h" /* _GNU_SOURCE */
 
 #include <arpa/inet.h>
@@ -28,7 +28,7 @@ static void die(const char *what)
     exit(EXIT_FAILURE);
 }
 
-/* Bound to the device, so that nobody else reaches it. */
+/* Binds the listener to the loopback device, so that other hosts cannot reach it. */
 static int open_listener(void)
 {
     struct sockaddr_in at = {.sin_family = AF_INET};
@@ -58,7 +58,7 @@ static void accept_all(int epoll, int listener)
         die("target: accept");
 }
 
-/* A probe sends one small request at a time: it comes in one piece, and what it says does not matter. */
+/* A probe sends one small request at a time, so each read is treated as one request and is not parsed. */
 static void answer(int fd)
 {
     static const char ok[] = "HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok";

@@ -26,7 +26,7 @@ uint16_t upstream_open(struct upstream *u)
     return ntohs(at.sin_port);
 }
 
-/* A question, with or without an OPT, becomes its answer. */
+/* Converts a query, with or without an OPT record, into its response in place. Returns the new length. */
 static size_t answer(uint8_t *packet, size_t len)
 {
     static const uint8_t address[16] = {0xc0, 12, 0, 1, 0, 1, 0, 0, 14, 16, 0, 4, 192, 0, 2, 1};
@@ -45,7 +45,7 @@ void upstream_serve(const struct upstream *u)
     static struct mmsghdr msgs[BATCH];
     static struct iovec iov[BATCH];
     static struct sockaddr_in peers[BATCH];
-    static int n = BATCH; /* headers that were used */
+    static int n = BATCH; /* Number of message headers that the last call used and that need resetting. */
     for (int i = 0; i < n; i++) {
         iov[i] = (struct iovec){.iov_base = slots[i], .iov_len = SLOT_LEN / 2};
         msgs[i].msg_hdr = (struct msghdr){

@@ -1,17 +1,17 @@
-/* A name server for the whole world, in the loop of who asks: it costs the server under test nothing, and needs no core
- * of its own. Each question of type A has one address that may be kept for an hour. */
+/* A stub upstream that resolves every name. It runs in the load generator's loop, so it takes no CPU time from the
+ * server under test and needs no core of its own. Each A query gets one address with a TTL of one hour. */
 #ifndef BENCH_UPSTREAM_H
 #define BENCH_UPSTREAM_H
 
 #include <stdint.h>
 
 struct upstream {
-    int fd; /* 0: closed */
+    int fd; /* UDP socket, or 0 if not open. */
 };
 
-/* Returns its port on 127.0.0.1. */
+/* Opens the socket and returns its port on 127.0.0.1. */
 uint16_t upstream_open(struct upstream *u);
-/* Answers what has arrived, without waiting. */
+/* Responds to pending queries without blocking. */
 void upstream_serve(const struct upstream *u);
 
 #endif

@@ -1,13 +1,14 @@
-/* Certificates for one run, made by openssl(1) in a folder of their own: an authority (ca), a server on loopback
- * (server), clients whose common names are their users (rollcall, root), and an authority that nobody here trusts
- * (other). Each is NAME.pem with NAME.key. */
+/* Generates test certificates with openssl(1) in a temporary directory: a CA ("ca"), a server certificate for loopback
+ * ("server"), client certificates whose common names are etcd users ("rollcall", "root"), and an untrusted CA
+ * ("other"). Each consists of NAME.pem and NAME.key. */
 #ifndef TESTS_CONFORMANCE_CERTIFICATES_H
 #define TESTS_CONFORMANCE_CERTIFICATES_H
 
 struct certificates;
 
-struct certificates *certificates_new(void);                             /* NULL: openssl failed, and said why */
-void certificates_free(struct certificates *c);                          /* NULL is allowed */
-const char *certificates_file(struct certificates *c, const char *name); /* its path: good for the next 16 calls */
+struct certificates *certificates_new(void);    /* Returns NULL, after printing openssl's error, on failure. */
+void certificates_free(struct certificates *c); /* Deletes the files. Accepts NULL. */
+/* Returns the full path of the file `name`. The string is freed 16 calls later. */
+const char *certificates_file(struct certificates *c, const char *name);
 
 #endif

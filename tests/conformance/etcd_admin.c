@@ -1,4 +1,4 @@
-/* Some calls of etcdserverpb.Auth, which the client does not have, as bytes. */
+/* Encodes a few etcdserverpb.Auth requests by hand, because the etcd client does not implement them. */
 #include "tests/conformance/etcd_admin.h"
 
 #include <stdio.h>
@@ -25,7 +25,8 @@ static void on_closed(void *arg, int code, const char *why)
     abort();
 }
 
-/* On a busy host etcd may give up before it has done what it was asked, or after: it is asked again. */
+/* On a busy host, etcd may time out before or after applying a request. The caller then retries, so "already exists"
+ * counts as success. */
 static void on_ended(void *arg, const struct grpc_end *end)
 {
     struct admin *a = arg;
@@ -68,8 +69,8 @@ static void call_with(struct etcd_bench *b, struct admin *a, const char *path, c
 
 void etcd_admin_enable(struct etcd_bench *b, const struct tls_files *files)
 {
-    static const char permission[] =
-        "\x08\x02\x12\x09rollcall/\x1a\x09rollcall0"; /* read and write, key, end of the range */
+    /* Protobuf encoding of a Permission message: type READWRITE, key and range end. */
+    static const char permission[] = "\x08\x02\x12\x09rollcall/\x1a\x09rollcall0";
     struct admin a = {0};
     struct tls *tls = NULL;
     struct buf m;

@@ -1,11 +1,11 @@
-/* Switches the authentication of a test's etcd on. */
+/* Enables authentication on the etcd server of a test. */
 #ifndef TESTS_CONFORMANCE_ETCD_ADMIN_H
 #define TESTS_CONFORMANCE_ETCD_ADMIN_H
 
 #include "tests/conformance/etcd_bench.h"
 
-/* Then there are the users root (password "root"), who may do all, and rollcall ("sesame"), who may read and write
- * below "rollcall/". */
+/* Enables authentication with two users: root (password "root") has full access, and rollcall (password "sesame") may
+ * read and write keys under "rollcall/". */
 void etcd_admin_enable(struct etcd_bench *b, const struct tls_files *tls);
 
 #endif

@@ -8,7 +8,7 @@
 #include "base/io/clock.h"
 #include "base/must.h"
 
-#define BENCH_MOST_S 300 /* from open to close: then the program ends, whatever it waits for */
+#define BENCH_MOST_S 300 /* SIGALRM kills the test program if a fixture stays open this long. */
 
 bool bench_can_run(void)
 {
@@ -73,7 +73,8 @@ static void on_late(struct ev_loop *loop, ev_timer *timer, int events)
     *(bool *)timer->data = true;
 }
 
-/* Until *is_there, or for `ms` if it is NULL. */
+/* Runs the event loop until *is_done is true, and aborts if that takes longer than `ms`. If is_done is NULL, simply
+ * runs for `ms`. */
 static void run(struct etcd_bench *b, const bool *is_there, uint32_t ms)
 {
     bool is_late = false;
@@ -93,7 +94,7 @@ void bench_pass(struct etcd_bench *b, uint32_t ms)
     run(b, NULL, ms);
 }
 
-/* ── calls ── */
+/* ── blocking calls ── */
 
 static struct bench_answer *begin(struct etcd_bench *b)
 {
@@ -103,7 +104,7 @@ static struct bench_answer *begin(struct etcd_bench *b)
 
 static const struct bench_answer *await(struct etcd_bench *b)
 {
-    run(b, &b->answer.is_there, 2 * BENCH_WAIT_MS); /* later than the call's own time is over */
+    run(b, &b->answer.is_there, 2 * BENCH_WAIT_MS); /* Wait longer than the call's own timeout. */
     return &b->answer;
 }
 
@@ -227,7 +228,7 @@ struct bench_watch *bench_watch(struct etcd_bench *b, const char *key, int64_t f
     must(w != NULL);
     *w = (struct bench_watch){.bench = b, .key = key, .next = from};
     begin_watch(w);
-    if (from == 0) { /* an event shows that it is there */
+    if (from == 0) { /* Write a probe key until an event proves that the watch is established. */
         char probe[80];
         snprintf(probe, sizeof(probe), "%sprobe", key);
         do {

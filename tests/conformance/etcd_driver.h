@@ -1,5 +1,5 @@
-/* What test_etcd.c needs of the etcd that it tests. A program is that body linked with one driver: etcd_server_driver.c
- * has a real member and the real client, on the clock; the model has its own, on virtual time. */
+/* Interface between test_etcd.c and the etcd under test. Each test program links one driver: etcd_server_driver.c uses
+ * a real server and client in real time, and etcd_model_driver.c uses the model on virtual time. */
 #ifndef CONFORMANCE_ETCD_DRIVER_H
 #define CONFORMANCE_ETCD_DRIVER_H
 
@@ -10,11 +10,11 @@
 
 struct etcd_driver {
     const char *name;
-    /* An etcd of one member without keys, and a client that knows its endpoint alone, in *client. Returns what the
-     * others are given; NULL: there is no such etcd on this host, and the tests are skipped. */
+    /* Starts an empty single-member etcd and stores a client for it in *client. Returns the fixture to pass to run and
+     * close, or NULL if etcd is not installed, in which case the tests are skipped. */
     void *(*open)(struct etcd **client);
-    /* Lets time pass and things happen until `is_done(arg)`; false if it is not after most_ms. is_done is asked at
-     * once, too, and then after each thing that may have changed it. */
+    /* Processes events until is_done(arg) is true. Returns false if timeout_ms passes first. Calls is_done before the
+     * first event and after each one. */
     bool (*run)(void *bench, bool (*is_done)(void *arg), void *arg, uint32_t most_ms);
     void (*close)(void *bench);
 };

@@ -20,17 +20,17 @@
 #include "base/rng.h"
 
 #define ARGUMENTS_MAX 48
-#define PORT_FIRST    10240 /* below those that Linux gives to whoever asks for any */
+#define PORT_FIRST    10240 /* Test ports are chosen below Linux's ephemeral port range. */
 #define PORT_LAST     32767
 
 struct etcd_members {
     unsigned n;
     const char *const *more;
-    int held[2 * ETCD_MEMBERS_MAX]; /* what makes their ports ours */
+    int held[2 * ETCD_MEMBERS_MAX]; /* Sockets that reserve the members' ports; see reserve_port. */
     unsigned n_held;
     char program[512], folder[64], cluster[256];
     struct {
-        pid_t pid; /* 0: not running */
+        pid_t pid; /* 0 if the member is not running. */
         char client[32], peer[32];
     } members[ETCD_MEMBERS_MAX];
 };
@@ -57,10 +57,12 @@ static bool can_bind(int type, uint16_t port)
     return rc == 0;
 }
 
-/* The descriptor that holds this port for us, or -1 if another test has it. */
+/* Reserves a port by binding a Unix socket named after it. Returns the socket, or -1 if another test has reserved the
+ * port. */
 static int hold(uint16_t port)
 {
-    struct sockaddr_un name = {.sun_family = AF_UNIX}; /* an abstract one: it begins with '\0' */
+    /* The leading '\0' in sun_path selects the abstract namespace. */
+    struct sockaddr_un name = {.sun_family = AF_UNIX};
     int len = snprintf(name.sun_path + 1, sizeof(name.sun_path) - 1, "rollcall-test-port-%u", port);
     int fd = socket(AF_UNIX, SOCK_DGRAM | SOCK_CLOEXEC, 0);
     must(fd >= 0);
@@ -71,7 +73,8 @@ static int hold(uint16_t port)
     return -1;
 }
 
-/* A member comes back on its ports, which nobody may have taken meanwhile: as tests/lib/python/ports.py says. */
+/* Picks a free port and reserves it, so that no other test takes it while a member restarts. tests/lib/python/ports.py
+ * describes the scheme. */
 static void free_address(struct etcd_members *m, struct rng *rng, char out[32])
 {
     for (;;) {
@@ -95,8 +98,8 @@ static bool has_tls(const struct etcd_members *m)
     return false;
 }
 
-/* In the child. Members say what is wrong in FOLDER/log. They do not wait for the disk, which others may keep busy:
- * what a killed process has written is there all the same. */
+/* Executes etcd in the child process, with errors logged to DIRECTORY/log. fsync is disabled because other processes
+ * may keep the disk busy; data written by a killed process survives without it. */
 static _Noreturn void run(const struct etcd_members *m, unsigned i, pid_t parent)
 {
     char name[8], data[80], client[48], peer[48], log[80];
@@ -175,7 +178,8 @@ const char *etcd_members_endpoint(const struct etcd_members *m, unsigned i)
 void etcd_members_signal(struct etcd_members *m, unsigned i, int signal)
 {
     must(m->members[i].pid > 0 && kill(m->members[i].pid, signal) == 0);
-    if (signal == SIGSTOP) { /* one thread takes the signal, and the others go on until it has run */
+    /* Wait for the stop: other threads keep running until one thread has handled the signal. */
+    if (signal == SIGSTOP) {
         int status;
         must(waitpid(m->members[i].pid, &status, WUNTRACED) == m->members[i].pid && WIFSTOPPED(status));
     }

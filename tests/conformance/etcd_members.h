@@ -1,6 +1,6 @@
-/* Real members of etcd on loopback, one cluster, for tests in C: free ports, a folder of their own, nothing left
- * behind, also when the test dies. The program comes from the system or from $ROLLCALL_TEST_TOOLS, a folder with
- * unpacked packages: to install etcd-server would start one.
+/* Runs a real etcd cluster on loopback for C tests, with free ports and a temporary directory. The servers are killed
+ * even if the test crashes. The binary comes from the system or from $ROLLCALL_TEST_TOOLS, a directory of unpacked
+ * packages; this avoids installing etcd-server, which would start a system service.
  *
  *     struct etcd_members *m = etcd_members_new(3, NULL);
  *     etcd_members_signal(m, 0, SIGSTOP);
@@ -11,18 +11,21 @@
 #include <stdbool.h>
 
 #define ETCD_MEMBERS_MAX 3
-#define ETCD_ELECTION_MS 500 /* at most twice that, and some, without a leader */
+#define ETCD_ELECTION_MS 500 /* Election timeout. Electing a new leader can take a little over twice as long. */
 
 struct etcd_members;
 
-/* Started, not yet ready: a client waits anyway. `arguments`, ended by NULL, are added to each member's; with a
- * --cert-file among them, clients are spoken to by TLS. NULL: there is no etcd on this host. */
+/* Starts `n` members without waiting until they are ready; the client waits for that itself. `arguments` is an optional
+ * NULL-terminated list of extra arguments for each member. If it contains --cert-file, the client port uses TLS.
+ * Returns NULL if etcd is not installed. */
 struct etcd_members *etcd_members_new(unsigned n, const char *const *arguments);
-void etcd_members_free(struct etcd_members *m);                              /* NULL is allowed */
-const char *etcd_members_endpoint(const struct etcd_members *m, unsigned i); /* "127.0.0.1:40123" */
+void etcd_members_free(struct etcd_members *m); /* Kills the members and deletes their data. Accepts NULL. */
+/* Returns the client address of member i, such as "127.0.0.1:40123". */
+const char *etcd_members_endpoint(const struct etcd_members *m, unsigned i);
 void etcd_members_signal(struct etcd_members *m, unsigned i, int signal);
-void etcd_members_end(struct etcd_members *m, unsigned i,
-                      int signal);                           /* sends it and waits until the process is gone */
-void etcd_members_start(struct etcd_members *m, unsigned i); /* after an end: with its data, on its ports */
+/* Sends the signal to member i and waits for the process to exit. */
+void etcd_members_end(struct etcd_members *m, unsigned i, int signal);
+/* Restarts a terminated member with the same data and ports. */
+void etcd_members_start(struct etcd_members *m, unsigned i);
 
 #endif

@@ -1,4 +1,4 @@
-/* The etcd on virtual time under the test of the real one. */
+/* Driver that runs test_etcd.c against the etcd model, on virtual time. */
 #include <stdlib.h>
 
 #include "base/must.h"
@@ -38,7 +38,7 @@ static void model_close(void *bench)
     struct bench *b = bench;
     etcd_model_end(b->client);
     etcd_model_disconnect(b->client);
-    while (vtime_step(&b->time, UINT64_MAX)) /* what is still on its way */
+    while (vtime_step(&b->time, UINT64_MAX)) /* Let requests that are still in flight finish, which frees them. */
         ;
     etcd_model_free(b->model);
     vtime_fini(&b->time);

@@ -1,4 +1,4 @@
-/* test_etcd.c against a real member, by the real client. */
+/* Driver that runs test_etcd.c against a real etcd server, using the real client. */
 #include "tests/conformance/etcd_driver.h"
 
 #include <ev.h>

@@ -1,7 +1,7 @@
-/* What rollcall relies on in etcd: one body, run against a real member by the real client, and against the model that
- * the simulations use. Where they differ the model is wrong.
+/* Tests the etcd behaviour that rollcall relies on. The same tests run against a real server with the real client, and
+ * against the model that the simulations use. Any difference is a bug in the model.
  *
- * One etcd serves all tests; each has keys of its own below `prefix`. */
+ * All tests share one etcd, and each uses its own key prefix. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -12,7 +12,7 @@
 
 #include "tests/conformance/etcd_driver.h"
 
-#define WAIT_MS  10000 /* most that anything may take */
+#define WAIT_MS  10000 /* Maximum time that a test waits for any result. */
 #define CALL_MS  5000
 #define KEPT_MAX 256
 #define TEXT_MAX 64
@@ -20,15 +20,15 @@
 static struct {
     void *bench;
     struct etcd *etcd;
-    char prefix[16]; /* "t1/", of this test */
+    char prefix[16]; /* Key prefix of the current test, such as "t1/". */
     unsigned n_tests;
-    bool is_calling; /* the client is inside of a call of ours: it must not call back */
+    bool is_calling; /* Set while the test is inside a client function, which must not invoke callbacks. */
 } on;
 
-/* ── answers, kept ── */
+/* ── recording responses ── */
 
 struct kept_kv {
-    char key[TEXT_MAX], value[TEXT_MAX]; /* key without the prefix; cut */
+    char key[TEXT_MAX], value[TEXT_MAX]; /* Truncated to fit; the key excludes the test's prefix. */
     int64_t create_revision, mod_revision, lease;
 };
 
@@ -37,12 +37,12 @@ struct answer {
     int code;
     char why[256];
     struct etcd_header header;
-    /* range */
+    /* Result of a range read. */
     struct kept_kv kvs[KEPT_MAX];
     size_t n;
     int64_t count;
     bool more;
-    /* txn, two levels */
+    /* Result of a transaction, including one level of nested transactions. */
     bool succeeded;
     struct {
         enum etcd_op_type type;
@@ -50,7 +50,7 @@ struct answer {
         struct kept_kv kv;
         size_t n;
     } ops[KEPT_MAX];
-    /* lease, status */
+    /* Results of lease and status calls. */
     int64_t lease, ttl_s;
     bool has_leader, has_version, has_size, has_no_space;
 };
@@ -164,7 +164,7 @@ static const struct answer *await(struct answer *a)
     return a;
 }
 
-/* Begins a call: everything in `a` is forgotten, and calls back are wrong until await. */
+/* Clears `a` for a new call. A callback that runs before await() fails the test. */
 static struct answer *begin(struct answer *a)
 {
     memset(a, 0, sizeof(*a));
@@ -172,7 +172,7 @@ static struct answer *begin(struct answer *a)
     return a;
 }
 
-/* ── calls, each waited for ── */
+/* ── blocking calls ── */
 
 static const char *key(const char *name)
 {
@@ -183,7 +183,7 @@ static const char *key(const char *name)
     return out;
 }
 
-/* All keys that begin with `name`, from `r`, which has the rest. */
+/* Reads all keys with the prefix `name`. `r` supplies the other range options. */
 static const struct answer *range(struct answer *a, const char *name, struct etcd_range r)
 {
     char end[TEXT_MAX];
@@ -192,7 +192,7 @@ static const struct answer *range(struct answer *a, const char *name, struct etc
     r.end_len = etcd_prefix_end(r.key, r.key_len, end);
     r.end = end;
     on.etcd->vtable->range(on.etcd, &r, CALL_MS, ranged, begin(a));
-    memset(end, 0, sizeof(end)); /* the client has copied what it needs */
+    memset(end, 0, sizeof(end)); /* Overwrite the buffer to verify that the client has copied it. */
     return await(a);
 }
 
@@ -244,14 +244,14 @@ static int64_t put(const char *name, const char *value)
     return write_one(put_op(name, value));
 }
 
-/* ── a watch, kept ── */
+/* ── recording watch events ── */
 
 struct seen {
     struct etcd_watcher *watcher;
     struct kept_kv kvs[KEPT_MAX];
     bool is_delete[KEPT_MAX];
     size_t n, n_wanted;
-    int64_t last_revision; /* of all events so far: a later call must have later ones only */
+    int64_t last_revision; /* Highest revision received. Later callbacks must deliver only higher ones. */
     unsigned n_calls, n_ended, cancel_at;
     int code;
 };
@@ -261,7 +261,8 @@ static void on_events(void *arg, const struct etcd_header *header, const struct 
     struct seen *s = arg;
     assert_false(on.is_calling);
     assert_true(s->n_ended == 0 && s->watcher != NULL && n > 0);
-    assert_true(events[0].kv.mod_revision > s->last_revision); /* never the rest of a revision */
+    /* The events of one revision must not be split across callbacks. */
+    assert_true(events[0].kv.mod_revision > s->last_revision);
     for (size_t i = 0; i < n; i++) {
         assert_true(events[i].kv.mod_revision >= s->last_revision && header->revision >= events[i].kv.mod_revision);
         s->last_revision = events[i].kv.mod_revision;
@@ -378,7 +379,7 @@ static void pages_are_of_one_revision(void **state)
     write_one(op_of(ETCD_DELETE, "p/04"));
     range(a, "p/", (struct etcd_range){.revision = revision});
     assert_true(a->code == 0 && a->n == 25 && a->count == 25 && !a->more);
-    assert_true(a->header.revision > revision); /* of the store, not of the view */
+    assert_true(a->header.revision > revision); /* The header has the current revision, not the one that was read. */
     assert_string_equal(a->kvs[3].value, "before");
     assert_int_equal(range(a, "p/", (struct etcd_range){.revision = 0})->n, 24);
     assert_string_equal(a->kvs[3].value, "after");
@@ -431,7 +432,8 @@ static void compares_decide(void **state)
     txn(a, t);
     assert_true(a->code == 0 && a->succeeded && a->n == 2 && a->header.revision == changed + 1);
     assert_true(a->ops[0].type == ETCD_PUT && a->ops[1].type == ETCD_PUT && !a->ops[0].has_kv);
-    assert_int_equal(get(a, "b")->kvs[0].mod_revision, changed + 1); /* one revision for all of it */
+    /* Both puts of the transaction share one revision. */
+    assert_int_equal(get(a, "b")->kvs[0].mod_revision, changed + 1);
     right[0] = compare(ETCD_CREATE, "a", created);
     right[1] = compare(ETCD_CREATE, "b", changed + 1);
     assert_true(txn(a, t)->succeeded);
@@ -449,7 +451,7 @@ static void transactions_without_effect_take_no_revision(void **state)
     free(a);
 }
 
-/* As the cluster writes: an outer compare for the session, an inner one for each instance. */
+/* The cluster writes in this form: an outer transaction checks the session, and a nested one checks each instance. */
 static void nested_transactions_decide_each_for_itself(void **state)
 {
     struct answer *a = malloc(sizeof(*a));
@@ -494,7 +496,7 @@ static void impossible_transactions_are_refused(void **state)
     free(a);
 }
 
-/* ── watching ── */
+/* ── watches ── */
 
 static void a_watch_tells_what_happens(void **state)
 {
@@ -550,7 +552,7 @@ static void a_transaction_is_told_at_once(void **state)
     struct answer *a = malloc(sizeof(*a));
     txn(a, (struct etcd_txn){.then = ops, .n_then = 3});
     struct seen *replay = watch("", before + 1);
-    await_events(live, 3); /* on_events fails where a revision is cut */
+    await_events(live, 3); /* on_events fails the test if a revision is split across callbacks. */
     await_events(replay, 3);
     assert_true(live->n_calls == 1 && replay->n_calls == 1);
     assert_true(strcmp(live->kvs[0].key, "b") == 0 && strcmp(live->kvs[2].key, "c") == 0 && live->is_delete[1]);
@@ -560,9 +562,9 @@ static void a_transaction_is_told_at_once(void **state)
 }
 
 #define BIG_TXNS 40
-#define BIG_OPS  80 /* nested transactions have what the outer one leaves of ETCD_TXN_OPS */
+#define BIG_OPS  80 /* A nested transaction may have ETCD_TXN_OPS operations minus those of the outer one. */
 
-/* 3,200 keys and 600 KB in one revision, and then their common end. */
+/* Writes 3,200 keys (600 KB) in one revision, then deletes them in one revision by revoking their lease. */
 static void a_large_revision_is_told_at_once(void **state)
 {
     struct answer *a = malloc(sizeof(*a));
@@ -601,7 +603,7 @@ static void a_watch_can_be_cancelled_from_within(void **state)
 {
     int64_t revision = put("a", "1");
     struct seen *s = watch("", revision), *other = watch("", revision), *unused = watch("", revision);
-    unwatch(unused); /* before it has said anything */
+    unwatch(unused); /* Cancel a watch before its first callback. */
     s->cancel_at = 1;
     await_events(s, 1);
     put("a", "2");
@@ -624,7 +626,7 @@ static void what_is_compacted_is_not_found(void **state)
     assert_int_equal(range(a, "", (struct etcd_range){.revision = third})->code, 0);
     await_end(watch("", first), ERR_NOTFOUND);
     put("a", "4");
-    await_events(s, 2); /* it was ahead of the compaction */
+    await_events(s, 2); /* This watch needs no compacted revision, so it continues. */
     on.etcd->vtable->compact(on.etcd, first, CALL_MS, simply_done, begin(a));
     assert_int_equal(await(a)->code, ERR_NOTFOUND);
     unwatch(s);
@@ -653,8 +655,8 @@ static void a_lease_holds_its_keys(void **state)
     assert_int_equal(await(a)->code, 0);
     await_events(s, 1);
     assert_true(s->is_delete[0]);
-    assert_false(
-        txn(a, (struct etcd_txn){.compares = &is_ours, .n_compares = 1})->succeeded); /* there is no such key */
+    /* The comparison fails because the revoke has deleted the key. */
+    assert_false(txn(a, (struct etcd_txn){.compares = &is_ours, .n_compares = 1})->succeeded);
     on.etcd->vtable->keepalive(on.etcd, lease, CALL_MS, leased, begin(a));
     assert_true(await(a)->code == 0 && a->ttl_s == 0);
     on.etcd->vtable->revoke(on.etcd, lease, CALL_MS, simply_done, begin(a));
@@ -691,7 +693,7 @@ static void members_tell_their_status(void **state)
     free(a);
 }
 
-/* ── many at once ── */
+/* ── concurrent calls ── */
 
 static bool has_all(void *arg)
 {

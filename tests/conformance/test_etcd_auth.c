@@ -1,4 +1,4 @@
-/* Who the client is to etcd, and how it knows etcd: certificates, names, passwords, tokens that end. */
+/* Tests authentication between the client and etcd: certificates, server names, passwords and token expiry. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -56,7 +56,7 @@ static void expect_refusal(const struct tls_files *files, const char *server_nam
     struct etcd_bench *b = open_tls(files, server_name);
     const struct bench_answer *a;
     uint64_t end_ms = clock_mono_ms() + BENCH_WAIT_MS;
-    do /* until the member listens, and has had the time to say no */
+    do /* Retry until etcd is listening and the handshake fails with the expected error. */
         a = bench_put(b, "a", "1", 1500);
     while (a->code == ERR_UNAVAILABLE && strstr(a->why, why) == NULL && clock_mono_ms() < end_ms);
     assert_int_equal(a->code, ERR_UNAVAILABLE);
@@ -73,7 +73,8 @@ static void what_is_wrong_with_a_certificate_is_said(void **state)
     expect_refusal(&files, NULL, "invalid peer certificate: ");
     files.ca = certificates_file(certs, "ca.pem");
     files.cert = files.key = NULL;
-    expect_refusal(&files, NULL, "certificate"); /* a bad one, or one is required: etcd 3.4 and 3.5 */
+    /* etcd 3.4 reports "bad certificate", and 3.5 reports "certificate required". */
+    expect_refusal(&files, NULL, "certificate");
 }
 
 static void wrong_files_are_named(void **state)
@@ -106,26 +107,28 @@ static void a_common_name_is_a_user(void **state)
     bench_close(b);
 }
 
-/* With the usual cost of a password a busy host needs longer to give a token than that is good for. */
+/* Tokens expire after 1 s. The bcrypt cost is lowered because, at the default cost, a busy host takes longer than that
+ * to issue one. */
 static const char *const short_tokens[] = {"--auth-token-ttl", "1", "--bcrypt-cost", "4", NULL};
 
 static void a_password_gives_tokens_and_they_are_renewed(void **state)
 {
     struct etcd_bench_options o = {.n = 1, .arguments = short_tokens, .user = "rollcall", .password = "sesame"};
     struct etcd_bench *b = bench_open(&o);
-    assert_int_equal(bench_write(b, "rollcall/a", "1")->code, 0); /* without authentication: no token is needed */
+    /* Authentication is still disabled, so no token is needed. */
+    assert_int_equal(bench_write(b, "rollcall/a", "1")->code, 0);
     etcd_admin_enable(b, NULL);
     assert_int_equal(bench_write(b, "rollcall/a", "2")->code, 0);
     struct bench_watch *w = bench_watch(b, "rollcall/", 0);
-    bench_pass(b, 2500); /* the token ends */
+    bench_pass(b, 2500); /* Let the token expire. */
     const struct bench_answer *a = bench_write(b, "rollcall/a", "3");
     assert_int_equal(a->code, 0);
-    bench_await_revision(w, a->revision); /* a watch outlives its token */
+    bench_await_revision(w, a->revision); /* An established watch survives the expiry of its token. */
     bench_unwatch(b, w);
     bench_pass(b, 2500);
-    w = bench_watch(b, "rollcall/", 0); /* and begins with a new one */
+    w = bench_watch(b, "rollcall/", 0); /* A new watch obtains a new token. */
     bench_unwatch(b, w);
-    etcd_members_end(b->members, 0, SIGKILL); /* members forget tokens */
+    etcd_members_end(b->members, 0, SIGKILL); /* Restarting etcd invalidates its tokens. */
     etcd_members_start(b->members, 0);
     assert_int_equal(bench_read(b, "rollcall/a", BENCH_WAIT_MS)->code, 0);
     assert_int_equal(bench_write(b, "other/a", "2")->code, ERR_NOAUTH);

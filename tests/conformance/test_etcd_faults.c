@@ -1,5 +1,5 @@
-/* The etcd client when members die, stop, restart, lose their majority: against a real cluster of three. What the
- * client is said to do stands on top of etcd/io/client.h. */
+/* Tests the etcd client against a real three-member cluster whose members crash, stall, restart and lose their quorum.
+ * The expected behaviour is documented at the top of etcd/io/client.h. */
 #include <setjmp.h>
 #include <signal.h>
 #include <stdarg.h>
@@ -13,12 +13,12 @@
 #include "base/io/clock.h"
 #include "tests/conformance/etcd_bench.h"
 
-/* So long a member without a leader is used, as is one that is silent. */
+/* How long the client keeps using a member that has no leader or does not respond. */
 #define PATIENCE_MS 2500
 
 static const struct etcd_bench_options three = {.n = 3};
 
-/* Which endpoint the client uses: the one whose member answers. */
+/* Returns the index of the endpoint that the client is using, by checking which member serves a read. */
 static unsigned used(struct etcd_bench *b)
 {
     const struct bench_answer *a = bench_read(b, "a", BENCH_WAIT_MS);
@@ -29,7 +29,7 @@ static unsigned used(struct etcd_bench *b)
             return i;
 }
 
-/* Until the members have one: elections come as they like where members have to wait for a processor. */
+/* Waits for a leader and returns its index. On a host that is short of CPU, an election can happen at any time. */
 static unsigned leader(struct etcd_bench *b)
 {
     for (unsigned i = 0;; i = (i + 1) % ETCD_MEMBERS_MAX) {
@@ -68,7 +68,7 @@ static void reads_go_on_when_a_member_dies(void **state)
     assert_int_equal(bench_await_end(w), ERR_UNAVAILABLE);
     assert_int_equal(bench_write(b, "a", "2")->code, 0);
     const struct bench_answer *a;
-    do /* first, maybe, that the connection has ended */
+    do /* The first attempts may report the closed connection instead of "connection refused". */
         a = bench_status(b, i);
     while (a->code == ERR_UNAVAILABLE && strstr(a->why, "connection refused") == NULL);
     assert_int_equal(a->code, ERR_UNAVAILABLE);
@@ -76,20 +76,22 @@ static void reads_go_on_when_a_member_dies(void **state)
     await_return(b, i);
 }
 
-/* Its kernel goes on taking what is sent: only silence tells. */
+/* The kernel keeps accepting data for a stopped process, so the client can detect the stall only by a timeout. */
 static void a_member_that_stands_still_is_left(void **state)
 {
     struct etcd_bench *b = *state;
     struct bench_watch *w = bench_watch(b, "", 0);
     unsigned i = used(b);
     etcd_members_signal(b->members, i, SIGSTOP);
-    assert_int_equal(bench_read(b, "a", BENCH_WAIT_MS)->code, 0); /* another one answers before the time is over */
+    /* The client fails over to another member before the read times out. */
+    assert_int_equal(bench_read(b, "a", BENCH_WAIT_MS)->code, 0);
     assert_int_equal(bench_await_end(w), ERR_UNAVAILABLE);
     assert_int_not_equal(used(b), i);
     etcd_members_signal(b->members, i, SIGCONT);
 }
 
-/* The member that stopped may still do what it was sent when it goes on: so nobody else is asked to. */
+/* A stopped member may still apply a write when it resumes, so the client must not retry the write on another
+ * member. */
 static void a_write_is_never_sent_twice(void **state)
 {
     struct etcd_bench *b = *state;
@@ -106,7 +108,7 @@ static void a_write_is_never_sent_twice(void **state)
     } while (a->code == ERR_UNAVAILABLE);
     assert_int_equal(a->code, 0);
     bench_await_revision(w, a->revision);
-    bench_pass(b, 500); /* for a second copy that must not come */
+    bench_pass(b, 500); /* Allow time for a duplicate write to show up. */
     assert_in_range(w->n, 1, n_sent);
     bench_unwatch(b, w);
 }
@@ -123,7 +125,8 @@ static void the_loss_of_the_leader_is_waited_out(void **state)
     assert_int_equal(a->code, 0);
     if (is_its_own)
         assert_int_not_equal(a->member, member);
-    else if (clock_mono_ms() - since_ms < PATIENCE_MS) /* an election is no reason to leave a member */
+    /* A short election must not make the client switch to another member. */
+    else if (clock_mono_ms() - since_ms < PATIENCE_MS)
         assert_true(a->member == member && !w->has_ended);
     a = bench_write(b, "a", "3");
     assert_int_equal(a->code, 0);
@@ -139,7 +142,8 @@ static void without_a_majority_only_local_reads_are_answered(void **state)
     unsigned i = used(b);
     etcd_members_end(b->members, (i + 1) % 3, SIGKILL);
     etcd_members_end(b->members, (i + 2) % 3, SIGKILL);
-    assert_int_equal(bench_await_end(w), ERR_UNAVAILABLE); /* it would be silent for ever */
+    /* Without a quorum the watch must fail, or it would wait for events forever. */
+    assert_int_equal(bench_await_end(w), ERR_UNAVAILABLE);
     assert_int_equal(bench_read_local(b, "a", BENCH_WAIT_MS)->code, 0);
     const struct bench_answer *a = bench_read(b, "a", 4000);
     assert_int_equal(a->code, ERR_UNAVAILABLE);
@@ -157,7 +161,7 @@ static void a_restart_of_the_only_member_is_waited_for(void **state)
     assert_int_equal(bench_write(b, "a", "1")->code, 0);
     etcd_members_end(b->members, 0, SIGTERM);
     const struct bench_answer *a;
-    do /* until it was looked for again */
+    do /* Retry until the client has tried to reconnect and was refused. */
         a = bench_read(b, "a", 1000);
     while (a->code == ERR_UNAVAILABLE && strstr(a->why, "connection refused") == NULL);
     assert_int_equal(a->code, ERR_UNAVAILABLE);
@@ -167,7 +171,7 @@ static void a_restart_of_the_only_member_is_waited_for(void **state)
     bench_close(b);
 }
 
-/* It takes no writes until somebody sees to it, so there is no point in trying again. */
+/* An etcd that exceeds its quota rejects writes until an operator intervenes, so the client must not retry. */
 static void a_full_member_says_so_at_once(void **state)
 {
     static const char *const small[] = {"--quota-backend-bytes=100000", NULL};
@@ -177,7 +181,7 @@ static void a_full_member_says_so_at_once(void **state)
     memset(value, 'x', sizeof(value) - 1);
     value[sizeof(value) - 1] = '\0';
     const struct bench_answer *a;
-    do /* its size is looked at now and then */
+    do /* Write until the quota error appears; etcd checks its size only periodically. */
         a = bench_write(b, "a", value);
     while (a->code == 0);
     assert_int_equal(a->code, ERR_LIMIT);

@@ -1,5 +1,5 @@
-/* What every store must do, whatever it keeps things in: one body, run against each that there is. A store whose
- * promise outlives the process is also closed and opened in between. */
+/* Conformance tests that run against every store backend. Durable stores are also closed and reopened to verify what
+ * they have persisted. */
 #include <stdarg.h>
 #include <stddef.h>
 #include <setjmp.h>
@@ -15,7 +15,7 @@
 #include "tests/lib/c/heap.h"
 
 #define MANY      1000
-#define POLLS_MAX 100000 /* of 1 ms: a disk may have much else to do */
+#define POLLS_MAX 100000 /* Limit on polls, which are 1 ms apart; generous, because the disk may be busy. */
 
 struct fixture {
     const struct store_vtable *vtable;
@@ -105,10 +105,11 @@ static void put(struct fixture *f, unsigned n, enum instance_state state)
     struct description *d = describe(n);
     struct store_op op = {.kind = STORE_PUT, .service = "Web_1", .id = d->id, .desc = d, .state = (uint8_t)state};
     assert_int_equal(submit(f, op), 0);
-    description_unref(d); /* the store took its own reference, or none */
+    description_unref(d); /* The store takes its own reference if it needs one. */
 }
 
-/* Polls until all that was submitted is completed: in order, each once, each ok. */
+/* Polls until all submitted operations have completed. Verifies that each succeeds exactly once, in submission
+ * order. */
 static void finish(struct fixture *f)
 {
     struct store_news done[7];
@@ -120,17 +121,17 @@ static void finish(struct fixture *f)
             assert_int_equal(done[i].kind, NEWS_DONE);
         }
         if (n == 0)
-            usleep(1000); /* another thread's disk, not our luck: bounded by POLLS_MAX */
+            usleep(1000); /* Wait for the store thread's disk I/O; POLLS_MAX bounds the wait. */
     }
     assert_int_equal(f->vtable->poll(f->store, done, 7), 0);
 }
 
-/* ── what it holds ── */
+/* ── stored records ── */
 
 struct census {
     unsigned n, draining, held, notes;
-    enum instance_state noted; /* of the last note */
-    uint64_t hold_ms;          /* of the last held id */
+    enum instance_state noted; /* State in the last saved-health record that was loaded. */
+    uint64_t hold_ms;          /* Remaining time of the last re-registration block that was loaded. */
     bool has[MANY];
     enum instance_state state[MANY];
 };
@@ -233,8 +234,8 @@ static void test_close_with_ops_under_way(void **state)
     f->next_news = f->next_ticket;
 }
 
-/* What was acknowledged is there after close and open: the last put, state and drain of each, nothing that was deleted.
- */
+/* Acknowledged writes survive a reopen: each instance has its latest spec, state and drain flag, and deleted instances
+ * stay deleted. */
 static void test_durable(void **state)
 {
     struct fixture *f = *state;
@@ -265,7 +266,7 @@ static void test_durable(void **state)
     assert_int_equal(c.n, 99);
 }
 
-/* A hold outlives the process as the instances do: what is left of it, until it is over or a put ends it. */
+/* A re-registration block survives a reopen with its remaining time. It lasts until it expires or a put replaces it. */
 static void test_holds_are_durable(void **state)
 {
     struct fixture *f = *state;
@@ -285,14 +286,15 @@ static void test_holds_are_durable(void **state)
     reopen(f, &c);
     assert_true(c.n == 2 && c.held == 0);
     assert_int_equal(submit(f, hold), 0);
-    hold.hold_ms = 0; /* a file that takes a held id over */
+    hold.hold_ms = 0; /* A plain delete clears the block, as when a service file takes over the id. */
     assert_int_equal(submit(f, hold), 0);
     finish(f);
     reopen(f, &c);
     assert_true(c.n == 1 && c.held == 0);
 }
 
-/* How an instance was that is not in the store: the last note of it counts, and it can be forgotten. */
+/* A store can save the health state of an instance that it does not otherwise store. The latest saved state wins, and
+ * STATE_NONE deletes it. */
 static void test_notes_are_durable(void **state)
 {
     struct fixture *f = *state;
@@ -304,7 +306,7 @@ static void test_notes_are_durable(void **state)
     assert_int_equal(submit(f, note), 0);
     note.state = STATE_DRAINING;
     note.is_draining = true;
-    note.service = "web-1"; /* the same */
+    note.service = "web-1"; /* Normalizes to the same service name as "Web_1". */
     assert_int_equal(submit(f, note), 0);
     note.service = "Web_1";
     assert_int_equal(submit(f, note), 0);
@@ -319,9 +321,9 @@ static void test_notes_are_durable(void **state)
     assert_true(c.n == 1 && c.notes == 0);
 }
 
-/* ── values beside the registry ── */
+/* ── key-value state ── */
 
-/* "KEY=VALUE " of each, in the order of their keys, which are single letters. */
+/* Copies a value into the array `arg`, indexed by its key, which is a single letter. */
 static int list_value(void *arg, const char *key, const void *value, size_t len)
 {
     char(*values)[32] = arg;
@@ -349,8 +351,8 @@ static void keep(struct fixture *f, const char *key, const char *value)
     assert_int_equal(f->vtable->keep(f->store, key, value, strlen(value)), 0);
 }
 
-/* The newest of each key counts, at once and, if anything does, after close and open: also without a write of the
- * registry, and when nobody polls any more. */
+/* The latest value of each key is visible immediately. A durable store also persists it on close, even if no registry
+ * write or poll has followed. */
 static void test_values(void **state)
 {
     struct fixture *f = *state;
@@ -395,7 +397,8 @@ static void test_values_without_memory(void **state)
     check_kept(f, "a=2 ");
 }
 
-/* An op that found no memory is not taken: there is no news of it, and the next one is none the worse. */
+/* An operation that fails with ERR_NOMEM is not accepted: it produces no completion and does not affect the next
+ * one. */
 static void test_no_memory(void **state)
 {
     struct fixture *f = *state;
@@ -408,7 +411,7 @@ static void test_no_memory(void **state)
             break;
         assert_true(rc == 0 || rc == ERR_NOMEM);
     }
-    for (unsigned n = 0; n < MANY; n++) { /* rings and queues that grow */
+    for (unsigned n = 0; n < MANY; n++) { /* Submit enough operations to make the store's queues grow. */
         heap_fail_from(0);
         int rc = submit(f, op);
         heap_reset();
@@ -420,7 +423,7 @@ static void test_no_memory(void **state)
     description_unref(d);
 }
 
-/* Opening either works or leaves nothing behind. */
+/* If opening a store runs out of memory, it reports an error and leaks nothing. */
 static void test_open_without_memory(void **state)
 {
     struct fixture *f = *state;

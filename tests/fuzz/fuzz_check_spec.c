@@ -1,5 +1,5 @@
-/* Check specs: any text is parsed or refused with a reason; what was parsed keeps to its bounds and parses again from
- * its own text as the same spec. */
+/* Fuzzes the health check parser. Any input is either accepted or rejected with an error message. An accepted spec is
+ * within its limits, and parsing its own text again gives the same spec. */
 #include "tests/fuzz/harness.h"
 
 #include <stdlib.h>

@@ -1,5 +1,5 @@
-/* The configuration: whatever the text, it is taken whole or refused with one line that says why; what is taken equals
- * itself. */
+/* Fuzzes the configuration parser. Any input is either accepted as a whole or rejected with a one-line error. Comparing
+ * an accepted configuration with itself reports no changes. */
 #include "tests/fuzz/harness.h"
 
 #include <string.h>

@@ -1,4 +1,5 @@
-/* Answers of etcd: the first byte says to what. Whatever can be decoded is read to its last byte. */
+/* Fuzzes the decoders for etcd responses. The first byte selects the message type. Every decoded byte is read, so that
+ * a sanitizer detects invalid pointers and lengths. */
 #include "tests/fuzz/harness.h"
 
 #include <string.h>

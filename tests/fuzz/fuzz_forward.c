@@ -1,7 +1,14 @@
-/* What upstreams send. A question is on its way by UDP and one by TCP; the input is a packet for one of them, first
- * byte aside: bit 0 is TCP, bit 1 gives it the right id, bit 2 the right question; with bit 3 its names are read and
- * written anew, and with bit 4 it comes from another cluster, which may have somebody. Whatever it is, who waits gets
- * one answer, with the question that was asked; and so does who asks later, whether the packet was kept or not. */
+/* Fuzzes the forwarder with upstream responses. One UDP query and one TCP query are in flight. The input is a byte of
+ * flags followed by a response to one of them:
+ *
+ *     bit 0   the response arrives over TCP
+ *     bit 1   it is given the correct message id
+ *     bit 2   it is given the correct question section
+ *     bit 3   the route has a remote_domain, so names in the response are rewritten
+ *     bit 4   the upstream is a remote cluster that is queried for failover
+ *
+ * Each waiting client must get exactly one response that contains its original question. So must later clients, whether
+ * or not the response was cached. */
 #include "tests/fuzz/harness.h"
 
 #include <stdlib.h>
@@ -14,10 +21,10 @@
 
 static const uint8_t question[] =
     "\x12\x34\1\0\0\1\0\0\0\0\0\1\3wWw\7eXample\0\0\1\0\1\0\0\x29\4\xd0\0\0\0\0\0\14\0\12\0\10"
-    "1234567"; /* and a 0: its cookie */
+    "1234567"; /* The string's terminating NUL is the eighth byte of the client cookie. */
 
 struct world {
-    uint16_t ids[2]; /* of what was sent by UDP, by TCP */
+    uint16_t ids[2]; /* Message ids of the upstream queries: [0] for UDP, [1] for TCP. */
     uint32_t paths[2], replies;
     uint64_t random;
     bool is_tcp, is_cluster;
@@ -59,7 +66,7 @@ static uint64_t on_draw(void *arg)
     return ((struct world *)arg)->random += 77;
 }
 
-/* The packet has exactly its length in memory, so that a sanitizer sees every read past it. */
+/* Passes the response to the forwarder in an allocation of its exact size, so that a sanitizer detects any overread. */
 static void receive(struct forward *f, const struct world *w, const uint8_t *data, size_t size)
 {
     size_t len = size - 1, which = data[0] & 1;
@@ -74,7 +81,7 @@ static void receive(struct forward *f, const struct world *w, const uint8_t *dat
     free(packet);
 }
 
-/* True: the answer is still to come. */
+/* Submits the client query. Returns true if the response is pending, and false if it was immediate. */
 static bool ask(struct forward *f, const struct world *w, bool is_tcp, uint64_t now_ms)
 {
     static const struct elsewhere elsewhere = {.clusters = {1}, .ttl_s = 5, .apex_len = 9};
@@ -127,7 +134,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     forward_turn(f, 10000);
     forward_turn(f, 20000);
     must(w.replies == wanted);
-    wanted += ask(f, &w, true, 200000000); /* when it is old, if there is one */
+    wanted += ask(f, &w, true, 200000000); /* Query again after any cached response has gone stale. */
     forward_turn(f, 200010000);
     forward_turn(f, 200020000);
     wanted += ask(f, &w, false, 200020001);

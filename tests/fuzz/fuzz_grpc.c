@@ -1,6 +1,6 @@
-/* Bytes of a gRPC server: HTTP/2 in pieces of any size, with a call and a stream on their way. What must hold: each
- * call ends once at most, and no byte is counted as held when all are gone. The socket is never opened: the loop does
- * not run. */
+/* Fuzzes the gRPC client with HTTP/2 data from a server, in chunks of any size, while a unary call and a stream are in
+ * flight. Each call must complete exactly once, and no bytes may remain counted as buffered afterwards. The event loop
+ * never runs, so no socket is opened. */
 #include "tests/fuzz/harness.h"
 
 #include <string.h>

@@ -1,6 +1,6 @@
-/* Requests over HTTP: lines "METHOD TARGET BODY", one after the other, against a real registry. What must hold: every
- * request gets a reply, what is said to be JSON is JSON, and the ids of Consul find what has them. The first byte says
- * whether tokens count. */
+/* Fuzzes the HTTP API against a real registry. The first byte selects whether tokens are required, and each following
+ * line is a request "METHOD TARGET BODY". Every request must get a response, JSON responses must parse, and every
+ * Consul service id and check id must resolve to an instance. */
 #include "tests/fuzz/harness.h"
 
 #include <jansson.h>

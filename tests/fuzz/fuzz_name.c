@@ -1,4 +1,5 @@
-/* Names: text that parses prints and parses to itself; wire data that has a length prints and parses to itself. */
+/* Fuzzes DNS name handling, with the input as both presentation format and wire format. Any valid name must be
+ * unchanged after it is printed and parsed again. */
 #include "tests/fuzz/harness.h"
 
 #include <string.h>

@@ -1,5 +1,5 @@
-/* Answers of another node: any bytes are an answer, too few, or none; what is read keeps to its bounds, and is read the
- * same when more follows. */
+/* Fuzzes the parser for another node's replies to proxied requests. Any input is a valid reply, incomplete or
+ * malformed. A parsed reply is within its limits and does not depend on the bytes that follow it. */
 #include "tests/fuzz/harness.h"
 
 #include <string.h>

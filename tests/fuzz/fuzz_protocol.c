@@ -1,6 +1,6 @@
-/* The rollcall protocol: any bytes, in pieces of any size, against a real registry. The first byte is the size of the
- * pieces and whether a password is wanted. What must hold: as many slots for replies as requests on their way, so none
- * is owed after a turn; a closed connection says nothing more; the counts of the registry add up. */
+/* Fuzzes the rollcall protocol against a real registry. The first byte selects the size of the input chunks and whether
+ * a password is required. No reply may be outstanding after an event loop iteration, a closed connection produces no
+ * more output, and the registry's counters must be consistent. */
 #include "tests/fuzz/harness.h"
 
 #include <string.h>
@@ -19,7 +19,7 @@ static void check_counts(const struct protocol_world *w)
     must(states == n.instances && n.served <= n.instances);
 }
 
-/* Of a cluster in which every node has the token "t". */
+/* Stubs for a cluster in which every node has the authentication token "t". */
 static bool knows_token(void *arg, const char *token)
 {
     return strcmp(token, "t") == 0;

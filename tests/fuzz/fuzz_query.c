@@ -1,6 +1,7 @@
-/* A query against a published world: whatever comes in, an answer of ours is a packet that ldns can read, within its
- * limit, with the query's id; silence only for what is no query. What goes to other clusters is a sound query. First
- * byte of the input: bit 0 is TCP, bit 1 a stranger who has had his answers. */
+/* Fuzzes DNS query handling against a published snapshot. Every response must be parseable by ldns, fit the size limit
+ * and carry the query's id. Only input that is not a query may be dropped. A query that fails over to another cluster
+ * must be well-formed. In the first input byte, bit 0 selects TCP, and bit 1 an unverified client that has reached its
+ * rate limit. */
 #include "tests/fuzz/harness.h"
 
 #include <ldns/ldns.h>
@@ -53,7 +54,7 @@ static struct scene *world(void)
     return &s;
 }
 
-/* Gives its only answer away. */
+/* Returns a rate limiter that allows one response, which this client has already used. */
 static struct limiter *used_up(const struct answer_item *item, uint64_t now_ms)
 {
     static struct limited_networks limited;

@@ -1,5 +1,5 @@
-/* Values in etcd: any text is an instance, a held id, or refused with a reason; what is an instance is written as a
- * value that says the same. */
+/* Fuzzes the parser for instance records in etcd. Any input is an instance, a re-registration block, or rejected with
+ * an error message. An instance must be unchanged after it is encoded and parsed again. */
 #include "tests/fuzz/harness.h"
 
 #include <string.h>
@@ -21,7 +21,7 @@ static void write_again(struct record_reader *reader, const char *path, const st
     buf_init(&value, 0);
     record_write(&op, r->owner, 0, &value);
     must(!value.failed);
-    struct record first = *r; /* its texts are gone with the next read */
+    struct record first = *r; /* The next record_read invalidates the strings in this record. */
     int rc = record_read(reader, path, (const char *)value.data, value.len, &again, NULL);
     must(rc == 0 && description_is_same(again.desc, first.desc) && again.state == first.state &&
          again.is_draining == first.is_draining && again.has_passed == first.has_passed);

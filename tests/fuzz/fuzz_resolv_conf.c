@@ -1,4 +1,4 @@
-/* Any resolv.conf yields at least one server and a well-formed search list. */
+/* Fuzzes the resolv.conf parser. Any input yields at least one server and a well-formed search list. */
 #include "tests/fuzz/harness.h"
 
 #include <stdlib.h>

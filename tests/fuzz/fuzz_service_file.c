@@ -1,5 +1,5 @@
-/* Service files: any bytes are read as a whole or refused with a place and a reason; what was read keeps its promises.
- */
+/* Fuzzes the service file parser. Any input is either accepted as a whole or rejected with a source position and a
+ * message. Accepted instances have valid names, are in file order and have a lease only if leases are allowed. */
 #include "tests/fuzz/harness.h"
 
 #include <string.h>

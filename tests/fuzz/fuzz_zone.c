@@ -1,4 +1,5 @@
-/* Zone files: whatever is taken is a sound zone, whose sets can be found; whatever is not is refused with its line. */
+/* Fuzzes the zone file parser. An accepted zone is well-formed, and each of its RRsets can be looked up. Other input is
+ * rejected with an error that gives the line. */
 #include "tests/fuzz/harness.h"
 
 #include <string.h>

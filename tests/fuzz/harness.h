@@ -1,7 +1,7 @@
-/* What a harness gives: one run over one input. It must survive every input, and may check what must hold (must). The
- * input ends where `size` says, at the end of its allocation, so that a sanitizer sees every read past it.
+/* Entry point of a fuzz harness, which processes one input. It must not crash on any input, and may check invariants
+ * with must(). The input ends at the end of its allocation, so that a sanitizer detects any overread.
  *
- * With --enable-fuzzing libFuzzer calls it; otherwise replay.c does, once per corpus file, in `make check`. */
+ * With --enable-fuzzing, libFuzzer calls it. Otherwise replay.c calls it for each corpus file during `make check`. */
 #ifndef FUZZ_HARNESS_H
 #define FUZZ_HARNESS_H
 

@@ -1,6 +1,6 @@
-/* The main of a fuzz harness in `make check`: runs every file of its corpus, and every prefix of it, because parsers
- * break most often where the input stops early. The corpus of fuzz_NAME is $srcdir/tests/fuzz/corpus/NAME; files given
- * as arguments are run instead (to reproduce a crash). An empty corpus is a failure: it would test nothing. */
+/* Provides main() for the fuzz harnesses in `make check`. It runs every corpus file and its prefixes, because parsers
+ * fail most often on truncated input. The corpus of fuzz_NAME is $srcdir/tests/fuzz/corpus/NAME. Files given as
+ * arguments are run instead, to reproduce a crash. An empty corpus fails the test. */
 #include "tests/fuzz/harness.h"
 
 #include <dirent.h>
@@ -9,9 +9,9 @@
 #include <string.h>
 
 #define FILE_MAX   (1 << 20)
-#define PREFIX_MAX 2048 /* longer files: only this many of their prefixes */
+#define PREFIX_MAX 2048 /* Maximum number of prefixes to run per file. */
 
-/* Each run has its own allocation of exactly `len` bytes. */
+/* Runs the harness on a copy of exactly `len` bytes, so that a sanitizer detects any overread. */
 static void run_one(const uint8_t *data, size_t len)
 {
     uint8_t *copy = malloc(len != 0 ? len : 1);

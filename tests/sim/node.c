@@ -1,5 +1,5 @@
-/* A node is put together as the program's server is, with the etcd model and messages in place of sockets; see node.h.
- */
+/* Assembles a node as the daemon assembles its server, with the etcd model and simulated messages instead of sockets;
+ * see node.h. */
 #include "tests/sim/node.h"
 
 #include <stdio.h>
@@ -11,8 +11,8 @@
 
 #define BOOT_MS    UINT64_C(5000000)
 #define WALL_US    UINT64_C(1700000000000000)
-#define TURN_US    1000    /* a turn takes up to so long */
-#define RESTART_US 1000000 /* a supervisor starts again what has ended by itself */
+#define TURN_US    1000    /* Maximum duration of an event loop iteration. */
+#define RESTART_US 1000000 /* Delay before the simulated supervisor restarts a process that has exited. */
 #define SLEEP_US   900000
 #define HISTORY    100
 #define PROBES_MAX 100
@@ -23,7 +23,7 @@ uint64_t node_boot_ms(const struct node *n)
     return BOOT_MS * (n->index + 1) + (uint64_t)(us + us / 1000000 * n->drift_ppm) / 1000;
 }
 
-/* ── hooks of the core ── */
+/* ── core callbacks ── */
 
 static void on_reply(void *arg, const struct effect *reply)
 {
@@ -35,7 +35,8 @@ static void on_reply(void *arg, const struct effect *reply)
 static void on_probe(void *arg, const struct probe_job *job)
 {
     struct node *n = arg;
-    core_probe_done(n->core, job->probe, CHECK_NONE, "", &n->time); /* only ttl checks are told of here */
+    /* The simulation uses only TTL checks, so probes complete without a result. */
+    core_probe_done(n->core, job->probe, CHECK_NONE, "", &n->time);
 }
 
 static void on_changed(void *arg)
@@ -62,9 +63,9 @@ static void on_log(void *arg, int level, const char *event, const char *what, co
     n->all->hooks.log(n->all->hooks.arg, n, event, what, why);
 }
 
-/* ── turns ── */
+/* ── event loop ── */
 
-/* Another turn, soon; also if this is called within one. */
+/* Schedules another event loop iteration as soon as possible. May be called during an iteration. */
 static void on_news(void *arg)
 {
     struct node *n = arg;
@@ -91,7 +92,7 @@ static void begin_turn(struct vhost *h)
     read_clocks(n);
     cluster_begin(n->cluster, n->time.mono_ms, n->time.wall_us);
     if (cluster_is_superseded(n->cluster))
-        vtimer_arm(&n->last, 0); /* it ends, as the program does */
+        vtimer_arm(&n->last, 0); /* A newer process has taken the node name; exit, as the daemon does. */
     core_begin(n->core, &n->time);
     vtimer_arm(&n->end, rng_below(&n->all->rng, TURN_US));
     if (n->is_to_stop)
@@ -101,7 +102,7 @@ static void begin_turn(struct vhost *h)
 
 static void on_wake(struct vtimer *t)
 {
-    (void)t; /* the turn has begun, and that was all */
+    (void)t; /* Nothing to do: firing this timer has already called begin_iteration. */
 }
 
 static uint64_t until(uint64_t next_ms, uint64_t now_ms)
@@ -127,7 +128,7 @@ void node_ask(struct node *n, const struct event *ev)
     core_event(n->core, ev, &n->time);
 }
 
-/* ── lives ── */
+/* ── process lifecycle ── */
 
 static void configure(struct publisher *p, uint64_t now_ms)
 {
@@ -203,7 +204,7 @@ void node_start(struct node *n)
     vtimer_arm(&n->wake, 0);
 }
 
-/* Of several processes of one name the one that runs comes first. */
+/* Moves a running process, if any, to the head of the list of processes that share a node name. */
 static void put_first(struct node **first)
 {
     struct node **at = first;
@@ -235,7 +236,7 @@ void node_kill(struct node *n)
     registry_free(n->registry);
     cluster_free(n->cluster);
     etcd_model_disconnect(n->etcd);
-    vtimer_disarm(&n->wake); /* news that came while it ended */
+    vtimer_disarm(&n->wake); /* Callbacks during the teardown may have rearmed the timer. */
     put_first(&n->all->node[n->index]);
 }
 
@@ -246,7 +247,8 @@ void node_stop(struct node *n)
         vhost_stop(&n->host);
 }
 
-/* If it was stopped in a turn, that may go on with what has come since, by a clock that was read before. */
+/* Simulates SIGCONT. A process that was stopped in mid-iteration may handle the events queued since then in that same
+ * iteration, with outdated clock readings. */
 void node_go_on(struct node *n)
 {
     n->is_to_stop = false;
@@ -304,7 +306,8 @@ static struct node *make(struct nodes *all, unsigned i)
 
 struct node *node_replace(struct node *former)
 {
-    const struct node *n = former->all->node[former->index]; /* it may not be the last one */
+    /* `former` may not be the newest process with this node name. */
+    const struct node *n = former->all->node[former->index];
     struct node *own = make(former->all, former->index);
     own->drift_ppm = n->drift_ppm;
     node_start(own);

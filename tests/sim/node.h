@@ -1,9 +1,9 @@
-/* Nodes of a cluster in one process, on virtual time: each has a real registry, core and cluster, its own clock, and a
- * process that can be killed, stopped and started again. They share one etcd model, and ask each other by messages that
- * travel, too.
+/* Simulated cluster nodes that run in one process on virtual time. Each node has a real registry, core and cluster
+ * module, its own clock, and a simulated process that can be killed, stopped and restarted. The nodes share one etcd
+ * model and exchange requests over a simulated network.
  *
- * A node turns as the control thread's loop does (sys/loop.h): the first thing that happens to it reads the clocks and
- * begins a turn; what else happens within a moment belongs to the same one; then it ends, and replies are given. */
+ * A node imitates the control thread's event loop (sys/loop.h). The first event reads the clocks and begins an
+ * iteration. Events that follow shortly after belong to the same iteration. Replies are sent when it ends. */
 #ifndef TESTS_SIM_NODE_H
 #define TESTS_SIM_NODE_H
 
@@ -17,30 +17,32 @@
 
 struct node;
 
-struct node_hooks { /* called from within a node's turn */
+struct node_hooks { /* Called during a node's event loop iteration. */
     void *arg;
-    void (*asked)(void *arg, struct node *n, const struct event *ev);     /* by a client, or by another node */
-    void (*reply)(void *arg, struct node *n, const struct effect *reply); /* to a client */
+    /* The node has received a request from a client or another node. */
+    void (*asked)(void *arg, struct node *n, const struct event *ev);
+    void (*reply)(void *arg, struct node *n, const struct effect *reply); /* The node replies to a client. */
     void (*change)(void *arg, struct node *n, const struct effect *change);
     void (*log)(void *arg, struct node *n, const char *event, const char *what, const char *why);
 };
 
-/* Rules of a cluster that can be broken, to see that it is noticed. */
+/* Safeguards of the lease protocol that a test can disable, to verify that the invariant checker detects the resulting
+ * violations. */
 enum node_broken {
     BROKEN_NONE,
-    BROKEN_FRESHNESS, /* the registry does not hear that others may know more */
-    BROKEN_SLACK,     /* an owner lets an instance go just when it promised */
-    BROKEN_SWAP,      /* etcd writes an instance whatever its version is */
-    BROKEN_FENCE,     /* and whatever became of the writer's session */
-    BROKEN_UNDECIDED, /* the registry hears that a delete was not done, while it is on its way */
+    BROKEN_FRESHNESS, /* The registry is not paused when its view of etcd is stale. */
+    BROKEN_SLACK,     /* The owner expires an instance at its deadline, without a safety margin. */
+    BROKEN_SWAP,      /* etcd skips the compare-and-swap on the instance's revision. */
+    BROKEN_FENCE,     /* etcd accepts a write even if the writer's session has ended. */
+    BROKEN_UNDECIDED, /* A delete that is still in flight is reported to the registry as failed. */
     N_BROKEN,
 };
 
-struct node_links { /* between the nodes; as struct etcd_faults */
+struct node_links { /* Delay and loss of messages between nodes; see struct etcd_faults. */
     uint32_t delay_us, late_permille, late_us, lost_permille;
 };
 
-/* What the nodes have in common. */
+/* State shared by all simulated nodes. */
 struct nodes {
     struct vtime *time;
     struct rng rng;
@@ -48,31 +50,31 @@ struct nodes {
     struct node_hooks hooks;
     struct node_links links;
     enum node_broken broken;
-    struct cluster_options options; /* node, address and seed aside */
+    struct cluster_options options; /* Common options; node_start fills in the name, address and seed. */
     struct registry_options registry;
     struct node *node[NODES_MAX];
     unsigned n;
-    bool is_cut[NODES_MAX][NODES_MAX]; /* no message from the one to the other */
-    struct list questions;             /* on their way between nodes */
-    struct node *deleting;             /* who has sent a delete last; whoever looks at it clears it */
+    bool is_cut[NODES_MAX][NODES_MAX]; /* Element [a][b] drops messages from node a to node b. */
+    struct list questions;             /* Requests in flight between nodes. */
+    struct node *deleting; /* Node that most recently submitted a delete; the test clears it after reading. */
     uint64_t n_questions;
-    unsigned n_processes; /* that there ever were */
+    unsigned n_processes; /* Total number of node processes started so far. */
 };
 
 struct node_peers {
-    struct peers peers; /* first */
+    struct peers peers; /* Must be the first member, because the pointer is cast. */
     struct node *node;
 };
 
 #define NODE_LIES 16
 
-/* The cluster's store as the registry sees it. It tells the truth, unless a rule is to be broken
+/* Wrapper between a node's registry and its cluster store. It is transparent unless the test has disabled a safeguard
  * (tests/sim/node_store.c). */
 struct node_store {
-    const struct store_vtable *vtable; /* first */
+    const struct store_vtable *vtable; /* Must be the first member, because the struct is cast to struct store. */
     struct node *node;
-    struct node_lie {    /* a delete that was said to have failed at once, and is on its way */
-        uint64_t ticket; /* 0: none */
+    struct node_lie {    /* A delete that is reported as failed although it is still in flight. */
+        uint64_t ticket; /* Ticket of the store operation, or 0 if the slot is free. */
         bool is_told;
         char service[64], id[64];
         uint8_t reason;
@@ -85,23 +87,23 @@ struct node {
     struct nodes *all;
     unsigned index;
     char name[8], address[24];
-    bool is_up;          /* there is a process; the rest is of that one */
-    unsigned life;       /* number of the process among all that there ever were */
-    struct node *before; /* an earlier process of that name, that may still run */
-    int drift_ppm;       /* of its clock */
+    bool is_up;          /* The node's process is running. The fields below describe that process. */
+    unsigned life;       /* Unique within the simulation; changes on each restart. */
+    struct node *before; /* Earlier process with the same node name, which may still be running. */
+    int drift_ppm;       /* Drift of the node's clock, in parts per million. */
     struct vhost host;
-    struct vtimer wake, end; /* of a turn */
-    struct vtimer last;      /* it has left, or must end */
-    struct vtimer again;     /* it did so by itself, and is started again */
+    struct vtimer wake, end; /* Timers that begin and end an event loop iteration. */
+    struct vtimer last;      /* Ends the process after a clean shutdown, or when a newer one has taken its name. */
+    struct vtimer again;     /* Restarts a process that exited on its own, as a supervisor would. */
     bool is_leaving;
     bool is_turning;
-    bool is_awoken;           /* another turn is to follow */
-    bool is_to_stop;          /* in its next turn */
-    uint64_t n_turns, n_seen; /* seen: by whoever counts them */
-    uint64_t copied_us;       /* when it had its first copy since etcd was restored; 0: not yet */
-    uint64_t n_pauses;        /* how often its registry was told that it may promise nothing */
+    bool is_awoken;           /* Another event loop iteration must follow immediately. */
+    bool is_to_stop;          /* The process will be stopped (SIGSTOP) during its next iteration. */
+    uint64_t n_turns, n_seen; /* Number of event loop iterations, and its value at the last check for a busy loop. */
+    uint64_t copied_us;       /* Time of the first full sync since startup or an etcd restore; 0 if not yet. */
+    uint64_t n_pauses;        /* Number of times the registry was paused because its view of etcd was stale. */
     struct lease_clock clock;
-    struct loop_time time; /* of the turn */
+    struct loop_time time; /* Clock readings of the current event loop iteration. */
     struct node_peers peers;
     struct node_store store;
     struct etcd *etcd;
@@ -114,22 +116,24 @@ struct node {
     struct core *core;
 };
 
-/* `nodes` with time, etcd, options and hooks set. */
+/* Creates `n` nodes without starting them. The caller must have set time, etcd, options and callbacks in `all`. */
 void nodes_init(struct nodes *all, unsigned n, uint64_t seed);
-void nodes_fini(struct nodes *all); /* kills who is up */
+void nodes_fini(struct nodes *all); /* Kills the running nodes and frees all nodes. */
 
 void node_start(struct node *n);
 void node_kill(struct node *n);
-/* Another process is started under its name. `n` lives on, until one of them finds out and ends; the one that is left
- * is in all->node. */
+/* Starts and returns a second process with the same node name as `n`. Both run until one detects the other and exits.
+ * all->node then points to the survivor. */
 struct node *node_replace(struct node *n);
-void node_stop(struct node *n); /* SIGSTOP, now or in its next turn: time goes on, the process does not */
+/* Simulates SIGSTOP, either now or during the next event loop iteration. The node's clock keeps running. */
+void node_stop(struct node *n);
 void node_go_on(struct node *n);
-/* As SIGTERM: it gives its session up, and is killed when etcd has heard it. */
+/* Simulates SIGTERM: the node revokes its etcd session and exits when that has completed. */
 void node_leave(struct node *n);
-/* The node has read this request; its pointers need not outlive the call. From within a timer of its host. */
+/* Submits a request to the node. Must be called from a timer of n->host. The pointers in `ev` need not outlive the
+ * call. */
 void node_ask(struct node *n, const struct event *ev);
-/* Its CLOCK_BOOTTIME. */
+/* Returns the node's simulated CLOCK_BOOTTIME. */
 uint64_t node_boot_ms(const struct node *n);
 
 /* ── tests/sim/node_store.c ── */
@@ -137,9 +141,10 @@ void node_store_init(struct node *n);
 
 /* ── tests/sim/node_peers.c ── */
 extern const struct peers_vtable node_peers_vtable;
-/* A reply to what another node has asked. False: it is none. */
+/* Sends the reply to a proxied request back to the requesting node. Returns false if the reply is for a client
+ * instead. */
 bool node_peers_reply(struct node *n, const struct effect *reply);
-/* The process ends: whom it asked, and who asked it, cannot be reached. */
+/* Called when the node's process exits. Fails its pending requests to and from other nodes. */
 void node_peers_end(struct node *n);
 void node_peers_fini(struct nodes *all);
 

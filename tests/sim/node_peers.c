@@ -1,6 +1,6 @@
-/* Questions between nodes, as cluster/io/peers has them: one asks the owner of a lease to renew it, each proves that it
- * can read etcd, the owner answers as to a client. Question and answer travel by themselves and may be late or lost;
- * the asking side gives up after its time. */
+/* Simulated requests between nodes, in place of cluster/io/peers. A node proxies a renewal to the owner of the lease,
+ * both authenticate with tokens from etcd, and the owner replies as it would to a client. Request and reply can each be
+ * delayed or lost, in which case the sender times out. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -8,23 +8,25 @@
 #include "base/must.h"
 #include "tests/sim/node.h"
 
-#define PASSED     (UINT64_C(1) << (CORE_REQUEST_BITS - 1)) /* requests of nodes, not of clients */
+/* Request id bit that marks a request as coming from another node instead of a client. */
+#define PASSED     (UINT64_C(1) << (CORE_REQUEST_BITS - 1))
 #define TEXT_MAX   256
-#define ROUNDS_MAX 10000 /* of questions that beget questions while their node ends */
+#define ROUNDS_MAX 10000 /* Limit on the requests aborted at exit, since their callbacks can send new requests. */
 
 struct question {
     struct list link;
     uint64_t request;
-    struct node *from, *to; /* `to` NULL: nobody has that address */
-    unsigned to_life;       /* the process that was asked */
+    struct node *from, *to; /* `to` is NULL if no node has the destination address. */
+    unsigned to_life;       /* Process that ran on the destination node when the request was sent. */
     char service[64], id[64], note[TEXT_MAX];
-    char token[PEER_TOKEN_MAX],
-        proof[PEER_TOKEN_MAX]; /* of the asked process, and what it answers: that of the asking one */
+    /* Mutual authentication: the request carries the receiver's token, and the reply carries the sender's token as
+     * `proof`. */
+    char token[PEER_TOKEN_MAX], proof[PEER_TOKEN_MAX];
     uint8_t status;
     bool has_note;
     struct vtimer travel, deadline;
-    bool is_answered; /* it is on its way back, or there is no way */
-    peer_done *done;  /* NULL: the asking side has given up */
+    bool is_answered; /* The reply has been sent, or the request was lost and will get none. */
+    peer_done *done;  /* Completion callback; NULL once the sender has timed out or exited. */
     void *arg;
     int code;
     uint32_t lease_ms;
@@ -72,7 +74,7 @@ static void on_answer(struct vtimer *t)
     release(q);
 }
 
-/* The answer leaves, or is lost; then the asking side waits for its deadline. */
+/* Sends the reply. If the simulated network drops it, the requesting node times out. */
 static void answer(struct question *q, int code, uint32_t lease_ms, const char *text)
 {
     struct nodes *all = q->from->all;
@@ -89,7 +91,7 @@ static void answer(struct question *q, int code, uint32_t lease_ms, const char *
     }
 }
 
-/* Both sides show that they have read what only members can. */
+/* Authenticates the two nodes with tokens that only cluster members can read from etcd. */
 static bool is_trusted(struct question *q)
 {
     const char *token = cluster_token_of(q->to->cluster, q->from->name);
@@ -174,7 +176,7 @@ bool node_peers_reply(struct node *n, const struct effect *reply)
             return true;
         }
     }
-    must(false); /* a second answer */
+    must(false); /* No pending request matches, so the node has replied twice. */
     return false;
 }
 
@@ -193,7 +195,8 @@ void node_peers_end(struct node *n)
     struct question *q;
     for (unsigned rounds = 0; (q = asked_by(n)) != NULL; rounds++) {
         must(rounds < ROUNDS_MAX);
-        tell(q, ERR_UNAVAILABLE, "the node ends"); /* the question itself may still arrive */
+        /* The request may still reach its destination after the sender has exited. */
+        tell(q, ERR_UNAVAILABLE, "the node ends");
         if (q->is_answered)
             release(q);
     }

@@ -1,7 +1,7 @@
-/* What stands between a node's registry and its cluster: nothing, or a liar. Two rules of the protocol are kept by the
- * registry alone, which acts on what its store tells it: it must not promise anything while it is paused, nor while a
- * delete of its own is undecided. With a store that keeps that from it the rule is broken, without a change to the
- * program. */
+/* Wrapper between a node's registry and its cluster store that can falsify store updates. The registry enforces two
+ * rules of the lease protocol based on those updates: it acknowledges no lease while it is paused, nor while the
+ * outcome of its own delete is unknown. Hiding these conditions from the registry disables the rules without changing
+ * production code. */
 #include "tests/sim/node.h"
 
 #include <stdio.h>
@@ -27,7 +27,8 @@ static int submit(struct store *s, const struct store_op *op)
     return 0;
 }
 
-/* What was denied has come true: as if another node had done it. False: there is nothing to tell of it. */
+/* Handles the real result of a delete that was falsely reported as failed. If the delete committed, rewrites the update
+ * to look like another node's delete. Returns false if the update must be dropped. */
 static bool admit(struct node_store *own, struct store_news *news)
 {
     for (unsigned i = 0; i < NODE_LIES; i++) {

@@ -1,6 +1,6 @@
-/* See shared_store.h. A write of a node comes after a while, and is refused unless it rests on the newest revision. Its
- * outcome may be told as unknown: then it goes on as a ghost, which comes later or never. Every node is told the log in
- * its order. */
+/* See shared_store.h. A write is applied after a random delay, and only if it is based on the instance's latest
+ * revision. The store may report an unknown outcome, in which case the write commits later or never. Every node
+ * receives the log in order. */
 #include "tests/sim/shared_store.h"
 
 #include <inttypes.h>
@@ -8,7 +8,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#define OP_MS 300 /* until an op is carried out, at most */
+#define OP_MS 300 /* Maximum delay before a store operation is executed. */
 
 struct model *m;
 uint64_t all_taken, all_expired, all_refused, all_gaps;
@@ -39,7 +39,7 @@ bool is_cut(const struct node *n)
     return n->registry == NULL || n->cut_until_ms > m->now_ms;
 }
 
-/* ── what a registry asks of the store ── */
+/* ── registry effects ── */
 
 static void on_persist(struct node *n, const struct store_op *op)
 {
@@ -52,7 +52,8 @@ static void on_persist(struct node *n, const struct store_op *op)
     p->begun_ms = m->now_ms;
     p->due_ms = m->now_ms + rng_below(&m->rng, OP_MS);
     if (op->desc != NULL)
-        p->op.desc = m->descs[p->id][op->desc->port - 1]; /* the same, and lives as long as all this */
+        /* Use the model's identical instance spec, which stays allocated for the whole run. */
+        p->op.desc = m->descs[p->id][op->desc->port - 1];
 }
 
 const struct instance *find(const struct node *n, unsigned id)
@@ -81,7 +82,7 @@ static void on_reply(struct node *n, const struct effect *x)
     }
 }
 
-/* Effects of one step, and what one who follows the changes sees. */
+/* Handles the effects of one registry step and updates the view of a simulated change subscriber. */
 static void on_effects(struct node *n)
 {
     struct effects x = n->effects;
@@ -123,7 +124,7 @@ void tell(struct node *n, const struct store_news *news)
     step(n, &ev);
 }
 
-/* ── the store ── */
+/* ── commits and replication ── */
 
 static void log_write(struct pending *p, const struct row *row)
 {
@@ -150,7 +151,8 @@ static void commit(struct pending *p)
     const struct store_op *op = &p->op;
     struct row *old = &m->rows[p->id], row = {.revision = (m->n_log + 1) * 128, .reason = op->reason};
     bool has_row = old->desc != NULL || old->held_until_ms != 0;
-    if (op->base != (has_row ? old->revision : 0)) { /* what refused it is still to be told there */
+    /* Write conflict. The winning write must be among the log entries that this node has yet to receive. */
+    if (op->base != (has_row ? old->revision : 0)) {
         size_t i = m->nodes[p->node].told;
         while (i < m->n_log && m->log[i].id != p->id)
             i++;
@@ -170,8 +172,8 @@ static void commit(struct pending *p)
     log_write(p, &row);
 }
 
-/* Writes of this node that were decided before it knew of this one are given up. They fail, but for one of what was not
- * there, if it is gone again. */
+/* Abandons the node's writes to this instance that are based on an older revision. They will fail their comparison,
+ * except that a create can still commit if the instance has been deleted again. */
 static void overtake(const struct node *n, unsigned id, uint64_t revision, bool is_nothing)
 {
     for (size_t i = n->told; i < m->n_log; i++)
@@ -226,7 +228,7 @@ void copy_all(struct node *n)
         copy(n, id, m->rows[id].desc != NULL || m->rows[id].held_until_ms != 0 ? &m->rows[id] : &none);
 }
 
-/* ── what becomes of an op ── */
+/* ── operation outcomes ── */
 
 static void end(struct pending *p, enum store_news_kind kind)
 {
@@ -246,7 +248,7 @@ struct asked *ask_slot(const struct node *n, enum event_type type, unsigned id)
     return a;
 }
 
-/* A renewal that was passed on: to its owner, and the answer back. */
+/* Forwards a proxied renewal or health report to the lease owner, and relays the reply. */
 static void run_pass(struct pending *p)
 {
     struct node *asking = &m->nodes[p->node], *owner = &m->nodes[p->op.owner - asking->others];

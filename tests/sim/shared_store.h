@@ -1,5 +1,5 @@
-/* The naive model of a store that several registries share, for test_registry_shared: a table of what there is, the log
- * of its writes, and the ops that are on their way. One world at a time; it is in `m`. */
+/* A simple model of a store that several registries share, for test_registry_shared. It consists of a table of current
+ * values, a log of writes and the pending operations. Only one model exists at a time, in the global `m`. */
 #ifndef TESTS_SIM_SHARED_STORE_H
 #define TESTS_SIM_SHARED_STORE_H
 
@@ -10,34 +10,34 @@
 #define IDS          4
 #define VARIANTS     3
 #define LEASE_MS     2000
-#define FRESH_MS     400 /* a node that may know less than was true so long ago pauses */
+#define FRESH_MS     400 /* A node pauses when its view of the store is older than this. */
 #define LOG_MAX      16384
 #define OPS_MAX      64
 #define REQUESTS_MAX 4096
 
-/* What the store holds of an id, as one write left it. */
+/* The stored state of one instance id after a write. */
 struct row {
-    uint64_t revision;        /* of the latest write */
-    struct description *desc; /* NULL: none */
+    uint64_t revision;        /* Revision of the latest write. */
+    struct description *desc; /* NULL if the instance is not registered. */
     unsigned owner;
-    uint64_t held_until_ms; /* of a held id that is still in the store; 0: there is none */
+    uint64_t held_until_ms; /* End of the re-registration block stored for this id, or 0 if there is none. */
     uint8_t state, reason;
     bool is_draining, has_passed;
 };
 
-struct write { /* in the log */
+struct write { /* One committed write. */
     struct row row;
     unsigned id, writer;
-    uint64_t ticket, base; /* ticket 0: its writer has given it up */
+    uint64_t ticket, base; /* `ticket` is 0 if the writer no longer waits for the result. */
 };
 
 struct pending {
-    bool is_used, is_ghost; /* its outcome was told as unknown */
+    bool is_used, is_ghost; /* An abandoned write may still commit, but its node no longer waits for the result. */
     unsigned node, id;
     struct store_op op;
     uint64_t begun_ms, due_ms;
-    size_t log_end;             /* SYNC: what must be told before */
-    bool is_asked, is_answered; /* PASS */
+    size_t log_end;             /* For a sync: log length that the node must receive before it completes. */
+    bool is_asked, is_answered; /* For a proxied request: the owner has received it, and has replied. */
     int code;
 };
 
@@ -46,50 +46,55 @@ struct asked {
     enum event_type type;
     bool is_answered;
     uint64_t step;
-    struct pending *passed; /* the question of another node; NULL: a client's */
-    uint64_t ticket;        /* of that */
+    struct pending *passed; /* The other node's operation if the request was proxied; NULL for a client's. */
+    uint64_t ticket;        /* Ticket of the `proxied` operation, to detect reuse of its slot. */
 };
 
 struct node {
-    struct registry *registry; /* NULL: it is down */
+    struct registry *registry; /* NULL while the node is down. */
     struct effects effects;
-    struct owner others[NODES]; /* as this node names them */
-    size_t told;                /* of the log */
+    struct owner others[NODES]; /* This node's handles for the other nodes as lease owners. */
+    size_t told;                /* Number of log entries delivered to this node. */
     uint64_t cut_until_ms, down_ms, fresh_ms, revision;
     bool is_paused;
-    enum instance_state seen[IDS]; /* by one who follows the changes */
+    enum instance_state seen[IDS]; /* Instance states as seen by a subscriber to this node's changes. */
 };
 
 extern struct model {
     struct node nodes[NODES];
     struct row rows[IDS];
     uint64_t there_since[IDS],
-        promised_ms[IDS]; /* step of the write that made it be there; for how long it must stay */
+        /* Per instance: the simulation step in which it was created, and the end of its acknowledged lease. */
+        promised_ms[IDS];
     struct write log[LOG_MAX];
     size_t n_log;
     struct pending ops[OPS_MAX];
     struct asked asked[REQUESTS_MAX];
     struct description *descs[IDS][VARIANTS];
-    bool is_relaying; /* what another node has promised */
+    bool is_relaying; /* Set while a node relays the owner's reply, which must not extend lease_end_ms again. */
     uint64_t n_asked, now_ms, step, seed;
     struct rng rng;
 } * m;
 
 extern const char *const ids[IDS];
-extern uint64_t all_taken, all_expired, all_refused, all_gaps; /* over all runs: what never happens is not tested */
+/* Totals over all runs, used to verify that the test exercises each of these cases. */
+extern uint64_t all_taken, all_expired, all_refused, all_gaps;
 
 #define expect(x) ((x) ? (void)0 : fail(#x, __LINE__))
 _Noreturn void fail(const char *what, int line);
 bool chance(uint32_t one_in);
-bool is_cut(const struct node *n); /* off from all others, or down */
+bool is_cut(const struct node *n); /* True if the node is partitioned from all others or is down. */
 const struct instance *find(const struct node *n, unsigned id);
-/* A request, or the question of another node; its number is m->n_asked then. */
+/* Records a new request from a client or another node. Afterwards, m->n_requests is its request id. */
 struct asked *ask_slot(const struct node *n, enum event_type type, unsigned id);
 
 void step(struct node *n, const struct event *ev);
 void tell(struct node *n, const struct store_news *news);
-void deliver(struct node *n, size_t end); /* the log up to there */
-void copy_all(struct node *n); /* all that there is, in no order: to a node that begins, or that has lost news */
-void run_ops(void);            /* those that are due: committed, failed, undecided, or asked of other nodes */
+void deliver(struct node *n, size_t end); /* Delivers the log entries before index `end` to the node. */
+/* Delivers the whole table, not in revision order, to a node that is starting or has missed updates. */
+void copy_all(struct node *n);
+/* Runs the store operations that are due. Each one commits, fails, ends with an unknown outcome or is proxied to
+ * another node. */
+void run_ops(void);
 
 #endif

@@ -1,12 +1,12 @@
-/* Whole clusters on virtual time: 3 to 7 nodes share an etcd, clients register, renew and read at random nodes, and
- * everything that can be late, lost, cut, stopped or killed is. All the time the promises of a cluster are checked from
- * outside (tests/sim/truth.h). At the end all is healed: what is renewed must be there, at every node, without a single
- * write to etcd, and what is not must be gone.
+/* Randomized cluster simulation on virtual time. 3 to 7 nodes share one etcd while clients register, renew and read at
+ * random nodes. Messages are delayed and lost, links are partitioned, and processes are stopped and killed. The
+ * cluster's guarantees are checked throughout (tests/sim/invariants.h). Finally all faults are cleared. Renewed
+ * instances must then stay on every node without any write to etcd, and all others must have expired.
  *
- *     test_cluster                 500 seeds, and then each rule of the protocol broken: that must be noticed
- *     test_cluster SEED            one, with its story
- *     test_cluster FROM TO         as many as you like
- *     test_cluster --without RULE [SEED]    freshness, slack, swap, fence or undecided */
+ *     test_cluster                 runs 500 seeds, then verifies that disabling each protocol rule is detected
+ *     test_cluster SEED            runs one seed and prints its trace
+ *     test_cluster FROM TO         runs a range of seeds
+ *     test_cluster --without RULE [SEED]    disables freshness, slack, swap, fence or undecided */
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -16,11 +16,13 @@
 #include "tests/sim/trial.h"
 
 #define CHAOS   (45 * SECOND)
-#define HEALING (45 * SECOND)  /* until all is as it should be */
-#define AUDITS  (150 * SECOND) /* the same if it takes the nodes' own looks at etcd, each minute or so */
-#define STEADY  (10 * SECOND)
+#define HEALING (45 * SECOND) /* Time allowed for the cluster to converge after the faults end. */
+/* Time allowed to converge if watches lose events. Nodes detect that only by auditing their replicas, about once a
+ * minute. */
+#define AUDITS (150 * SECOND)
+#define STEADY (10 * SECOND)
 
-/* A sanitizer looks at memory, for which a few runs will do; it makes them slow. */
+/* Sanitizer builds are slow, and fewer seeds are enough to find memory errors. */
 #if defined(__SANITIZE_ADDRESS__) || defined(__SANITIZE_THREAD__)
 #define SEEDS    100
 #define IS_SHORT true
@@ -38,9 +40,9 @@ struct run {
         struct vtimer timer;
         struct run *run;
     } lazy[TRUTH_CELLS];
-    uint32_t pause_us; /* between faults, about */
+    uint32_t pause_us; /* Mean interval between injected faults. */
     bool has_restores;
-    bool is_lazy; /* clients renew when it is almost too late, or just so */
+    bool is_lazy; /* Clients renew just before or just after their leases expire. */
 };
 
 /* ── clients ── */
@@ -79,7 +81,7 @@ static void on_client(struct vtimer *t)
     vtimer_arm(t, rng_below(rng, rng_chance(rng, 300) ? 5000 : pause_us));
 }
 
-/* ── faults ── */
+/* ── fault injection ── */
 
 static void on_fault(struct vtimer *t)
 {
@@ -93,8 +95,8 @@ static void on_fault(struct vtimer *t)
     vtimer_arm(t, rng_below(rng, 2 * r->pause_us));
 }
 
-/* At the very moment at which an owner lets an instance go all rules are needed: clients renew just then, here and
- * there, and the owner is struck. */
+/* Sends renewals to random nodes, and sometimes injects a fault at the owner, around the time a lease expires. This
+ * race depends on all rules of the lease protocol. */
 static void on_lazy(struct vtimer *t)
 {
     static const enum fault strikes[] = {FAULT_CUT, FAULT_CUT_BACK, FAULT_ALONE, FAULT_KILL, FAULT_KILL, FAULT_STOP};
@@ -118,7 +120,7 @@ static void on_lazy(struct vtimer *t)
     vtimer_arm(t, in_us);
 }
 
-/* Who has just sent a delete dies, or is cut off, while nobody knows yet whether it is done. */
+/* Kills, stops or partitions a node that has just sent a delete, while the outcome is still unknown. */
 static void on_strike(struct vtimer *t)
 {
     static const enum fault strikes[] = {FAULT_KILL, FAULT_KILL, FAULT_KILL, FAULT_ALONE, FAULT_CUT_BACK, FAULT_STOP};
@@ -137,7 +139,7 @@ static void look_for_deletes(struct run *r)
     vtimer_arm(&r->strike, rng_below(&r->trial.rng, 2000));
 }
 
-/* ── a run ── */
+/* ── running one seed ── */
 
 static void begin(struct run *r, uint64_t seed, enum node_broken broken)
 {
@@ -147,7 +149,8 @@ static void begin(struct run *r, uint64_t seed, enum node_broken broken)
         .session_ms = 2000 + 1000 * rng_below(&rng, 5),
         .freshness_ms = 1000 + 500 * rng_below(&rng, 3),
         .compact_ms = rng_chance(&rng, 500) ? 10000 : 0,
-        .uneven = rng_chance(&rng, 500) ? 1 : 100, /* there are few instances: they wander, or they do not */
+        /* With so few instances, a threshold of 1 enables rebalancing and 100 disables it. */
+        .uneven = rng_chance(&rng, 500) ? 1 : 100,
         .broken = broken,
         .is_lossy = rng_chance(&rng, 50),
     };
@@ -185,7 +188,7 @@ static void pass(struct run *r, uint64_t us)
         look_for_deletes(r);
 }
 
-static struct truth_counts all; /* runs together: what never happens is not tested */
+static struct truth_counts all; /* Sums over all runs, used to verify that each case is exercised. */
 
 static void add(struct truth_counts *to, const struct truth_counts *c)
 {
@@ -211,7 +214,7 @@ static void print_counts(void)
 
 enum telling { TELL_RESULT, TELL_WRONG, TELL_ALL };
 
-/* True if all went well. */
+/* Runs the simulation for one seed. Returns true if no invariant was violated. */
 static bool run(uint64_t seed, enum node_broken broken, enum telling telling)
 {
     struct run *r = calloc(1, sizeof(*r));
@@ -240,7 +243,8 @@ static bool run(uint64_t seed, enum node_broken broken, enum telling telling)
 
 static const char *const rules[N_BROKEN] = {"", "freshness", "slack", "swap", "fence", "undecided"};
 
-/* With a rule broken some seed must fail, or this test could not. */
+/* Returns true if some seed fails with the given rule disabled, which proves that the simulation can detect the
+ * violation. */
 static bool is_noticed(enum node_broken broken)
 {
     for (uint64_t seed = 1; seed <= BROKEN_SEEDS; seed++)

@@ -1,19 +1,20 @@
-/* Replays the stories of tests/sim/cluster: what a cluster of three nodes does when a node dies, when etcd is away, and
- * so on. Below each command is what happens in etcd and what clients are told, to the second; all that
- * tests/sim/truth.h checks holds, too.
+/* Replays the scenarios in tests/sim/cluster, which show how a three-node cluster handles a node failure, an etcd
+ * outage and so on. Each command is followed by the expected etcd changes and client replies, with timestamps in
+ * seconds. The invariants of tests/sim/invariants.h are checked as well.
  *
- *     test_cluster_story                 every story
- *     test_cluster_story --write FILE    prints the story of FILE's commands as it happens now
+ *     test_cluster_scenarios                 replays every scenario
+ *     test_cluster_scenarios --write FILE    runs the commands in FILE and prints the actual transcript
  *
- * Commands. Nodes are a, b and c; instances are web/x, web/y and web/z, with leases of 4, 7 and 15 seconds:
- *     at SECONDS                                    time passes until then
+ * The nodes are a, b and c. The instances are web/x, web/y and web/z, with leases of 4, 7 and 15 seconds. Commands:
+ *     at SECONDS                                    advances the clock to that time
  *     register NODE INSTANCE PORT | renew, deregister, drain, undrain NODE INSTANCE | list NODE
- *     keep NODE INSTANCE | forget INSTANCE          a client renews it there each second from now on, or no more
- *     kill, start, leave, stop, go-on NODE          processes: SIGKILL, SIGTERM, SIGSTOP
- *     alone, join NODE | deaf, hear NODE            links: all of them; etcd's answers to it
- *     majority lost | majority back | leader        etcd: most members are away; another one leads
- *     restore SECONDS                               etcd is as it was so long ago
- *     show                                          what each node has */
+ *     keep NODE INSTANCE | forget INSTANCE          starts or stops a client that renews at NODE every second
+ *     kill, start, leave, stop, go-on NODE          SIGKILL, restart, SIGTERM, SIGSTOP, SIGCONT
+ *     alone, join NODE                              isolates the node from etcd and its peers, or reconnects it
+ *     deaf, hear NODE                               blocks or unblocks etcd's responses to the node
+ *     majority lost | majority back | leader        etcd loses or regains its quorum, or elects a new leader
+ *     restore SECONDS                               restores etcd from a backup of that age
+ *     show                                          prints each node's view of the instances */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -22,15 +23,15 @@
 #include "tests/sim/transcript.h"
 #include "tests/sim/trial.h"
 
-#define INSTANCES 3 /* of the truth's cells: those of the service web */
+#define INSTANCES 3 /* Scenarios use only the first three tracked instances, those of the service "web". */
 
 struct story {
     struct trial trial;
     struct buf out;
     struct keeper {
-        struct node *node; /* NULL: nobody renews it */
+        struct node *node; /* Node that receives the renewals, or NULL if the instance is not being renewed. */
         uint64_t next_us, request;
-        int code; /* of the last reply */
+        int code; /* Result code of the latest renewal. */
     } keepers[INSTANCES];
 };
 
@@ -40,7 +41,7 @@ static const char *result(const struct story *s, uint64_t request)
     return code == 0 ? "ok" : code == 1 ? "the connection is lost" : s->trial.truth.said;
 }
 
-/* Tells when renewals begin to fail, and when they are acknowledged again. */
+/* Renews the instance once per second, and adds a trace line when renewals start to fail or succeed again. */
 static void keep(struct story *s, unsigned instance)
 {
     struct keeper *k = &s->keepers[instance];
@@ -188,7 +189,7 @@ static void command(void *arg, const char *line)
     buf_puts(&s->out, buf_cstr(&s->trial.truth.story));
 }
 
-/* ── a story ── */
+/* ── replaying a scenario ── */
 
 static char *tell(char *text)
 {

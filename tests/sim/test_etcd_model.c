@@ -1,6 +1,6 @@
-/* The bad days of the etcd on virtual time: what the simulation of clusters leans on. That its good days are those of
- * the real one is the business of tests/conformance. What may happen is looked for over many seeds: it must, in some,
- * and not in all. */
+/* Tests the fault injection of the etcd model, on which the cluster simulation relies. tests/conformance verifies that
+ * its normal behaviour matches a real etcd. Random outcomes are tested over many seeds: each must occur with some seeds
+ * but not with all. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -21,7 +21,7 @@ static struct bench {
     int code;
     unsigned n_done;
     int64_t lease, ttl_s;
-    int64_t told[64]; /* revisions that the watch told, in its order */
+    int64_t told[64]; /* Revisions that the watch delivered, in order of arrival. */
     size_t n_told;
     int ended;
 } b;
@@ -97,7 +97,7 @@ static bool has(const char *key)
     return etcd_store_get(etcd_model_store(b.model), key, strlen(key), INT64_MAX) != NULL;
 }
 
-/* Nobody hears of the write; it is done at once, later, or never. */
+/* A write that gets no response may have been applied immediately, may be applied later, or may never be applied. */
 static void test_undecided_write(void **state)
 {
     unsigned at_once = 0, later = 0, never = 0;
@@ -121,7 +121,7 @@ static void test_undecided_write(void **state)
     assert_true(at_once > SEEDS / 10 && later > SEEDS / 10 && never > SEEDS / 10);
 }
 
-/* A process dies: what it had sent may still be done. */
+/* A write that was sent before its process died may still be applied. */
 static void test_dead_writer(void **state)
 {
     unsigned done = 0;
@@ -155,7 +155,7 @@ static void test_stopped_process(void **state)
     vhost_go_on(&b.host);
     run(0);
     assert_int_equal(b.n_done, 1);
-    assert_int_equal(b.code, 0); /* the answer came before the deadline */
+    assert_int_equal(b.code, 0); /* The response arrived before the timeout, while the process was stopped. */
     finish();
 }
 
@@ -178,7 +178,7 @@ static void test_no_majority(void **state)
     run(20 * SECOND);
     assert_true(has("a"));
     etcd_model_set_majority(b.model, true);
-    run(5 * SECOND); /* once there is a leader the lease begins anew */
+    run(5 * SECOND); /* The lease restarts with its full TTL once a leader is elected. */
     assert_true(has("a"));
     run(4 * SECOND);
     assert_false(has("a"));
@@ -211,7 +211,8 @@ static struct etcd_watcher *watch(int64_t from)
     return b.etcd->vtable->watch(b.etcd, &w, &h);
 }
 
-/* Revisions 2 to 11 in order, whatever is told twice; with the fault that leaves some out, not all. */
+/* A watch delivers revisions 2 to 11 in order, possibly with repeats. Revisions are missing only if skip_permille is
+ * set. */
 static void test_watch(void **state)
 {
     unsigned repeated = 0, lost = 0;
@@ -252,7 +253,7 @@ static void test_watch_ends(void **state)
     etcd_model_cut(b.etcd, false, false);
     put("a", 0, 1000);
     run(10 * SECOND);
-    assert_int_equal(b.ended, 0); /* a short cut goes unnoticed */
+    assert_int_equal(b.ended, 0); /* The watch survives a short partition. */
     assert_int_equal(b.n_told, 1);
     etcd_model_cut(b.etcd, true, true);
     run(10 * SECOND);
@@ -272,7 +273,7 @@ static void test_restore(void **state)
     run(SECOND);
     assert_int_equal(etcd_model_store(b.model)->revision, 3);
     (void)watch(0);
-    put("c", 0, 1000); /* on its way to an etcd that is no more */
+    put("c", 0, 1000); /* This write is in flight during the restore and must be lost. */
     etcd_model_restore(b.model, backup_us);
     run(SECOND);
     assert_int_equal(b.code, ERR_UNAVAILABLE);

@@ -1,11 +1,11 @@
-/* Three regions, and one of them is lost: its instances die one by one, all are gone for two hours, and they come back
- * one by one. Clients ask the real answers, keep them for their TTL, and use the first address. At each moment no
- * instance has more than LOAD_MAX of its normal load, and each question is answered; nobody leaves home while it has
- * room, and at the end everybody is there.
+/* Simulates the loss of one of three regions. Its instances fail one by one, stay down for two hours and return one by
+ * one. Clients query the real DNS code, cache each response for its TTL and use the first address. The test requires
+ * that no instance ever exceeds LOAD_MAX times its normal load, that every query gets an address, that clients stay in
+ * their local region while it has capacity, and that all have returned to it at the end.
  *
- * Two regions that carry three have 1.5 of normal. A tenth of it is for chance: each question draws its region, so that
- * of 600 clients of an instance some 13 more or less are usual. What clients do whose instance is dead, until its lease
- * ends, is not looked at. The table of loads is printed in any case. */
+ * Two regions that carry the load of three run at 1.5 times normal. LOAD_MAX adds 10% for variance: each query picks
+ * its region at random, so the 600 clients of an instance typically vary by about 13. The test ignores clients that use
+ * a dead instance until its lease expires. It always prints a table of the loads. */
 #include "config.h" /* _GNU_SOURCE */
 
 #include <arpa/inet.h>
@@ -17,24 +17,24 @@
 #include "tests/lib/c/scene.h"
 
 #define REGIONS   3
-#define INSTANCES 6    /* of each region */
-#define CLIENTS   3600 /* of each region */
+#define INSTANCES 6    /* Instances per region. */
+#define CLIENTS   3600 /* Clients per region. */
 #define NORMAL    (CLIENTS / INSTANCES)
 #define LOAD_MAX  (1.5 * 1.1)
 #define LEASE_MS  3000
-#define TURN_S    10 /* between one death, or return, and the next: more than lease and TTL */
+#define TURN_S    10 /* Time between successive instance failures or recoveries; exceeds lease plus TTL. */
 
-enum { AP, EU, US }; /* in the order of their names, as the server numbers them; eu is lost */
+enum { AP, EU, US }; /* The server numbers regions alphabetically. EU is the region that fails. */
 static const char *const names[REGIONS] = {"ap", "eu", "us"};
 
 struct client {
     uint64_t ask_ms;
-    uint8_t region, used_region, used_instance; /* whom it uses */
+    uint8_t region, used_region, used_instance; /* The client's own region, and the instance that it currently uses. */
 };
 
 static struct scene scene;
 static struct client clients[REGIONS * CLIENTS];
-static unsigned alive = INSTANCES; /* of eu */
+static unsigned alive = INSTANCES; /* Number of running instances in the region "eu". */
 static int status;
 
 static void complain(const char *what, unsigned s)
@@ -44,9 +44,9 @@ static void complain(const char *what, unsigned s)
     status = 1;
 }
 
-/* ── the world ── */
+/* ── regions and instances ── */
 
-/* Region r has 10.r.0.0/16: instances 10.r.0.i and clients 10.r.1.0. */
+/* Region r uses the subnet 10.r.0.0/16. Its instances are at 10.r.0.i and its clients at 10.r.1.0. */
 static void begin(void)
 {
     static struct config_region regions[REGIONS];
@@ -67,7 +67,7 @@ static void add(unsigned region, unsigned i)
               &(struct scene_instance){.id = id, .address = address, .lease_ms = region == EU ? LEASE_MS : 0});
 }
 
-/* Who is alive renews its lease; who is dead says nothing. */
+/* Renews the leases of the running "eu" instances. The leases of the failed ones are left to expire. */
 static void renew(void)
 {
     for (unsigned i = 0; i < alive; i++) {
@@ -79,7 +79,7 @@ static void renew(void)
 
 /* ── clients ── */
 
-/* The first address of the answer; false: there is none. */
+/* Points the client at the first address in the response. Returns false if the response has no address. */
 static bool read_first(size_t len, struct client *c, uint32_t *ttl_s)
 {
     struct wire_reader r = wire_reader(scene.packet, len);
@@ -110,11 +110,11 @@ static void ask(struct client *c, unsigned s)
     c->ask_ms += ttl_s * 1000;
 }
 
-/* ── loads ── */
+/* ── load measurement ── */
 
 struct loads {
-    double of[REGIONS], most; /* of normal: an instance's mean, and the highest one */
-    double at_home;           /* part of eu's clients */
+    double of[REGIONS], most; /* Instance load relative to normal: the mean per region, and the overall maximum. */
+    double at_home;           /* Fraction of the "eu" clients that use an instance in their own region. */
 };
 
 static struct loads measure(void)
@@ -142,9 +142,9 @@ static void print_row(unsigned s, const struct loads *l)
            100 * l->at_home);
 }
 
-/* ── the story ── */
+/* ── scenario ── */
 
-/* Seconds pass until `end`. */
+/* Simulates all clients second by second until *s reaches `end`, checking the loads. */
 static void live(unsigned *s, unsigned end)
 {
     struct loads l = {.most = 0};
@@ -163,7 +163,7 @@ static void live(unsigned *s, unsigned end)
     print_row(*s, &l);
 }
 
-/* A long time in which only one client of each region asks. */
+/* Simulates a long period cheaply: only one client per region sends queries. */
 static void sleep_long(unsigned *s, unsigned minutes)
 {
     const unsigned turn_s = 30, end = *s + minutes * 60;
@@ -197,14 +197,14 @@ int main(void)
     }
     printf("                  load of an instance         eu's clients\n");
     printf("   s  eu alive      eu    us    ap    most   at home\n");
-    sleep_long(&s, 10); /* until it is known what is normal */
+    sleep_long(&s, 10); /* Let the server learn each region's normal capacity. */
     live(&s, s + TURN_S);
     for (; alive > 0; live(&s, s + TURN_S))
         alive--;
     sleep_long(&s, 120);
     live(&s, s + TURN_S);
     add(EU, alive++);
-    sleep_long(&s, 10); /* the first one is alone for a while */
+    sleep_long(&s, 10); /* Run for ten minutes with only one "eu" instance recovered. */
     live(&s, s + TURN_S);
     for (; alive < INSTANCES; live(&s, s + TURN_S))
         add(EU, alive++);

@@ -1,9 +1,8 @@
-/* Replays the transcripts of tests/sim/registry: each line that begins with "> " is a command (tests/lib/c/world.h),
- * the lines after it are what must happen. The text is the specification; this program only types the commands again
- * and compares.
+/* Replays the transcripts in tests/sim/registry, which specify the registry's behaviour. A line that begins with "> "
+ * is a command (tests/lib/c/registry_fixture.h), and the lines after it are the expected output.
  *
- *     test_registry                   every transcript, then every one again with each allocation failing once
- *     test_registry --write FILE      prints the transcript of FILE's commands as they happen now */
+ *     test_registry                   replays each transcript, then repeats it with each allocation failing once
+ *     test_registry --write FILE      runs the commands in FILE and prints the actual transcript */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -17,7 +16,8 @@ static void command(void *arg, const char *line)
     world_command(arg, line);
 }
 
-/* A request that waited and found no memory is told so: then the rest of the story is another one. */
+/* Compares the output with the transcript. A mismatch is accepted if an injected allocation failure made a queued
+ * request fail, because all later output then differs. */
 static bool is_same_story(const struct world *w, const char *want)
 {
     const char *got = buf_cstr((struct buf *)(uintptr_t)&w->out);

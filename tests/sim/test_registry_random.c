@@ -1,21 +1,22 @@
-/* Random events against a registry whose store is late and refuses at random, beside a naive model. What must hold,
- * whatever comes:
+/* Sends random events to a registry whose store delays and rejects writes at random, and compares it with a simple
+ * model. The invariants are:
  *
- * - nothing is visible before it is committed: changes come only from what the store tells, but for instances of files
- * - at most one op of an instance is on its way
- * - every request gets exactly one reply, and requests of one instance (RENEW aside) are answered in order
- * - a reply tells the truth: what the model, built from the changes alone, says of the instance at that moment
- * - revisions of changes strictly grow
- * - counts are what one finds by counting
- * - no lease is past its end without the instance being lost or an op of it being on its way; with a guard it is lost
- *   for protect_time at most, without one not at all while the store takes everything
- * - a guard is on only while too few pass of those that count, began with one that was served and failed, and is on for
- *   protect_time at most until the share was well for as long; no served instance is one that never passed, or drains
- * - who is held is so for flap_hold_max at most
- * - instances of files are there, and not in the store; once the store answers again it holds what the registry holds,
- *   but for those
+ * - A change is visible only after the store has committed it. Static (file-defined) instances are exempt.
+ * - Each instance has at most one pending store operation.
+ * - Every request gets exactly one reply. Requests for one instance, except RENEW, are answered in order.
+ * - Each reply agrees with the model, which is built from the change events alone.
+ * - Revisions of changes strictly increase.
+ * - The registry's counters match its contents.
+ * - An instance whose lease has expired is in the state `lost` or has a pending operation. In protection mode it stays
+ *   `lost` for at most protect_time. Otherwise it is never `lost`, provided that the store accepts all writes.
+ * - Protection mode is active only while the healthy share of instances is below the threshold, and starts with the
+ *   failure of a served instance. It lasts at most protect_time in total until the service has been healthy for that
+ *   long. An instance that is draining or has never passed its checks is not served.
+ * - Flap suppression lasts at most flap_hold_max.
+ * - Static instances are in the registry but not in the store. For all others, the store matches the registry once it
+ *   accepts writes again.
  *
- * A seed that failed is printed; `test_registry_random SEED` runs it alone. */
+ * A failure prints its seed; `test_registry_random SEED` reruns that seed. */
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -32,26 +33,28 @@
 #define STEPS        1500
 #define VARIANTS     3
 
-/* One instance that may be: what the changes said, what the store holds. */
+/* Model of one instance id: its state according to the change events, and its state in the store. */
 struct cell {
     bool is_there;
     enum instance_state state;
-    struct description *desc; /* of the registry, only compared */
+    struct description *desc; /* The registry's instance spec; not owned, used only for comparison. */
     bool is_stored;
     enum instance_state stored_state;
     unsigned on_their_way;
-    uint64_t last_answered; /* request, RENEW aside */
-    bool is_refused;        /* the last op, by the store */
+    uint64_t last_answered; /* Id of the latest request that got a reply, excluding RENEW. */
+    bool is_refused;        /* The store rejected the latest operation for this instance. */
     bool has_passed;
     uint64_t held_since_ms;
-    bool has_file;  /* a file says that it is there */
-    bool is_placed; /* and so it was, after the last step */
+    bool has_file;  /* A service file defines this instance. */
+    bool is_placed; /* After the last step, the registry listed this instance as file-defined. */
 };
 
-/* What the model knows of a service's guard. */
+/* Model of a service's protection mode. */
 struct watch {
     bool is_on, is_low;
-    uint64_t on_ms, since_ms, well_ms; /* on for so long since it was well; looked at, well since */
+    /* Total time in protection mode since the last lasting recovery; when that total was last updated; and when the
+     * service last became healthy. */
+    uint64_t on_ms, since_ms, well_ms;
 };
 
 struct pending {
@@ -74,7 +77,7 @@ static struct model {
     struct watch guards[SERVICES];
     struct service_policy policy;
     struct registry_options options;
-    bool may_fail; /* one that was served has failed in this step */
+    bool may_fail; /* Protection mode may start: a served instance failed, or the policy was reloaded. */
     struct pending ops[REQUESTS_MAX * 4];
     size_t first_op, n_ops;
     struct asked asked[REQUESTS_MAX];
@@ -83,10 +86,11 @@ static struct model {
     struct rng rng;
 } * m;
 
-/* Seeds beyond the first ones that have found something. */
+/* Seeds outside the default range that have exposed bugs. */
 static const uint64_t found[] = {1286, 3909, 23113};
 
-static uint64_t all_guards, all_holds; /* over all runs: what never happens is not tested */
+/* Totals over all runs, used to verify that the test exercises protection mode and flap suppression. */
+static uint64_t all_guards, all_holds;
 
 #define expect(x) ((x) ? (void)0 : fail(#x, __LINE__))
 
@@ -144,7 +148,7 @@ static void on_persist(const struct effect *x)
     m->ops[m->n_ops++] = (struct pending){.op = x->u.persist, .cell = c};
 }
 
-/* Begins and ends; how long it is on is counted between steps. */
+/* Records the start or end of protection mode. check_protection accumulates its duration between steps. */
 static void on_guard(const struct effect *x)
 {
     struct watch *w = &m->guards[strcmp(x->u.change.service->name, services[1]) == 0];
@@ -210,7 +214,7 @@ static void step(const struct event *ev)
     on_effects(ev->type == EVENT_STORE);
 }
 
-/* ── what must hold between steps ── */
+/* ── invariants checked between steps ── */
 
 static bool counts_as_failed(const struct instance *i)
 {
@@ -281,7 +285,7 @@ static void check_world(void)
     expect(registry_revision(m->registry) == m->revision);
 }
 
-/* ── events ── */
+/* ── random events ── */
 
 static void complete(bool ok)
 {
@@ -298,7 +302,8 @@ static void complete(bool ok)
     struct store_news news = {.kind = ok ? NEWS_DONE : NEWS_FAILED, .ticket = p->op.ticket};
     const struct event ev = {.type = EVENT_STORE, .u.news = &news};
     if (ok && rng_below(&m->rng, 4) == 0)
-        news.revision = m->revision - 2 + rng_below(&m->rng, 6); /* a store that numbers changes, badly */
+        /* Simulate a store that assigns its own revisions, sometimes out of order. */
+        news.revision = m->revision - 2 + rng_below(&m->rng, 6);
     step(&ev);
 }
 
@@ -347,7 +352,7 @@ static void probe(void)
     step(&ev);
 }
 
-/* All checks of an instance agree, so that it can swing often. */
+/* Gives both health checks of an instance the same random result, so that its state flaps often. */
 static void swing(void)
 {
     uint32_t cell = rng_below(&m->rng, CELLS / 4);
@@ -363,7 +368,8 @@ static void swing(void)
     step(&ev);
 }
 
-/* A reload: another threshold, and damping on or off. A guard may begin with it. */
+/* Simulates a reload with a random protection threshold and flap suppression on or off. This may start protection
+ * mode. */
 static void reload(void)
 {
     static const uint16_t thresholds[] = {0, 50, 80, 100};
@@ -419,7 +425,7 @@ static void one_event(void)
     }
 }
 
-/* ── a run ── */
+/* ── running one seed ── */
 
 static struct description *describe(uint32_t id, uint32_t variant, bool is_of_file)
 {
@@ -485,12 +491,13 @@ static void end(void)
     free(m);
 }
 
-/* The store answers everything from now on: all are answered, and it comes to hold what the registry holds. */
+/* Commits all remaining writes, then verifies that every request has a reply and that the store matches the
+ * registry. */
 static void check_end(void)
 {
     while (m->first_op < m->n_ops)
         complete(true);
-    m->now_ms += 1000 + WHEEL_TICK_MS; /* what it refused before is offered again */
+    m->now_ms += 1000 + WHEEL_TICK_MS; /* Wait for the registry to retry the rejected writes. */
     work_off();
     while (m->first_op < m->n_ops)
         complete(true);
@@ -511,7 +518,7 @@ static void run(uint64_t seed, bool is_cut_short)
         one_event();
         check_world();
     }
-    if (!is_cut_short) /* else the registry is freed with ops on their way: nothing may leak */
+    if (!is_cut_short) /* A run that is cut short frees the registry with operations pending, to check for leaks. */
         check_end();
     end();
 }

@@ -1,15 +1,16 @@
-/* Registries that share a store, on virtual time, beside a naive model of it: a table of what there is, and the log of
- * its writes. Writes are late, fail, or their outcome is told as unknown and comes later; nodes are cut off, go down,
- * come back, and lose news. What must hold, whatever comes:
+/* Runs several registries against a simple model of a shared store, on virtual time. Writes are delayed, fail, or
+ * report an unknown outcome and commit later. Nodes are partitioned, crash, restart and miss updates. The invariants
+ * are:
  *
- * - no lease that was acknowledged, by any node, ends before its time
- * - each write rests on the newest revision, or a newer one is on its way to the node that wanted it
- * - every request of a node that lives gets exactly one reply; "no such instance" is true at some time between both
- * - who follows the changes of a node, and starts over when told to, knows what the registry knows
- * - once all is told every registry holds what the store holds, and knows who keeps how many; when nobody renews all
- *   leases end
+ * - A lease that any node has acknowledged does not expire early.
+ * - Each write is based on the latest revision, or else the writer has yet to receive a newer revision.
+ * - Every request to a running node gets exactly one reply. "No such instance" was true at some point between request
+ *   and reply.
+ * - A subscriber that follows a node's changes, and resyncs after a gap, has the same state as that node's registry.
+ * - Once all updates are delivered, every registry matches the store, including the number of instances per owner.
+ *   Without renewals, all leases expire.
  *
- * A seed that failed is printed; `test_registry_shared FIRST [LAST]` runs some. */
+ * A failure prints its seed; `test_registry_shared FIRST [LAST]` runs a range of seeds. */
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -19,7 +20,7 @@
 #include "tests/sim/shared_store.h"
 
 #define STEPS     1500
-#define STEP_MS   150 /* at most */
+#define STEP_MS   150 /* Maximum virtual time between simulation steps. */
 #define ORPHAN_MS 1000
 
 static const char *const names[NODES] = {"north", "south", "east"};
@@ -49,7 +50,7 @@ static void start(struct node *n)
     copy_all(n);
 }
 
-/* Nobody hears any more of what was asked there, or of its writes. */
+/* Crashes the node. Its pending requests get no reply, and its pending store operations are discarded. */
 static void stop(struct node *n)
 {
     unsigned self = (unsigned)(n - m->nodes);
@@ -62,10 +63,12 @@ static void stop(struct node *n)
         m->asked[i].is_answered |= m->asked[i].node == self;
 }
 
-/* The beginning of a turn: what the node hears of the others, and whether that is enough. */
+/* Begins a node's event loop iteration: delivers log entries, and pauses or resumes the registry depending on whether
+ * it is up to date. */
 static void begin(struct node *n)
 {
-    bool must_pause = m->now_ms - n->fresh_ms > FRESH_MS; /* before it hears what is old by now */
+    /* A stale node must pause before it processes its backlog of updates. */
+    bool must_pause = m->now_ms - n->fresh_ms > FRESH_MS;
     if (must_pause && !n->is_paused)
         tell(n, &(struct store_news){.kind = NEWS_PAUSED});
     n->is_paused |= must_pause;
@@ -138,7 +141,7 @@ static void work_off(struct node *n)
         step(n, &tick);
 }
 
-/* ── what must hold ── */
+/* ── invariants ── */
 
 static void check_follower(const struct node *n)
 {
@@ -146,7 +149,7 @@ static void check_follower(const struct node *n)
         expect(n->seen[id] == (find(n, id) != NULL ? find(n, id)->state : STATE_NONE));
 }
 
-/* Nothing is on its way, and everything was told. */
+/* Returns true if no operation is pending, and every node has received the whole log and is not paused. */
 static bool is_quiet(void)
 {
     bool is_so = true;
@@ -175,7 +178,7 @@ static void check_same(const struct node *n)
         expect(n->others[i].n_instances == (&m->nodes[i] != n ? owned[i] : 0));
 }
 
-/* ── runs ── */
+/* ── running one seed ── */
 
 static void describe(void)
 {
@@ -210,7 +213,8 @@ static void turn(bool is_calm)
         struct node *n = &m->nodes[i];
         if (n->registry == NULL)
             continue;
-        if (!is_calm && chance(1 + (uint32_t)m->seed % 8)) /* busy clients, or leases that end */
+        /* The request rate depends on the seed, so that some runs are busy and others let leases expire. */
+        if (!is_calm && chance(1 + (uint32_t)m->seed % 8))
             request(n);
         work_off(n);
         check_follower(n);

@@ -1,18 +1,19 @@
-/* Written stories: a line that begins with "> " is a command, the lines below it are what happens. The text is the
- * specification; a program types the commands again and compares. Blank lines and those that begin with '#' stay as
- * they are. */
+/* Transcript tests. In a transcript, a line that begins with "> " is a command, and the lines below it are the expected
+ * output. A test runs the commands and compares the result with the file. Empty lines and lines that begin with '#' are
+ * copied unchanged. */
 #ifndef TESTS_SIM_TRANSCRIPT_H
 #define TESTS_SIM_TRANSCRIPT_H
 
 #include "base/buf.h"
 
-char *transcript_read(const char *path); /* the caller frees it; ends the program if there is no such file */
-/* Types the commands of `text`; `command` appends to `out` what happens. */
+/* Returns the file's contents, which the caller frees. Exits if the file cannot be read. */
+char *transcript_read(const char *path);
+/* Calls `command` for each command line in `text`. The callback appends its output to `out`. */
 void transcript_play(char *text, struct buf *out, void (*command)(void *arg, const char *line), void *arg);
-/* Tells the first line that differs. */
+/* Prints the first line that differs to stderr. */
 void transcript_difference(const char *path, const char *want, const char *got);
-/* Each file *.txt of a folder below $srcdir; `replay` returns whether it went as written. Returns the program's status.
- */
+/* Calls `replay` for each .txt file in `directory`, which is relative to $srcdir. `replay` returns true if the output
+ * matched. Returns the exit status for the test program. */
 int transcript_each(const char *folder, bool (*replay)(const char *path));
 
 #endif

@@ -1,5 +1,5 @@
-/* See trial.h. A request travels to its node as a packet does: if that is stopped meanwhile it waits there, if it is
- * dead nobody reads it. */
+/* See simulation.h. A client request reaches its node after a delay, like a packet. It is queued if the node is
+ * stopped, and dropped if the node has died. */
 #include "tests/sim/trial.h"
 
 #include <inttypes.h>
@@ -76,7 +76,7 @@ struct node *trial_any_node(struct trial *t)
     return n->before != NULL && n->before->is_up && rng_chance(&t->rng, 300) ? n->before : n;
 }
 
-/* ── its life ── */
+/* ── setup, teardown and stepping ── */
 
 static struct description *describe(const struct truth_cell *c, unsigned variant, bool has_check)
 {
@@ -142,7 +142,8 @@ void trial_fini(struct trial *t)
         end_errand(CONTAINER_OF(t->errands.next, struct errand, link));
     trial_forget_faults(t);
     nodes_fini(&t->nodes);
-    while (vtime_step(&t->time, UINT64_MAX)) /* what is still on its way to etcd */
+    /* Let requests that are still in flight to etcd finish, which frees them. */
+    while (vtime_step(&t->time, UINT64_MAX))
         ;
     etcd_model_free(t->nodes.etcd);
     truth_fini(&t->truth);

@@ -1,29 +1,29 @@
-/* A cluster on virtual time with its clients and its bad days, under the eyes of the truth: what random runs and
- * written stories share.
+/* A simulated cluster on virtual time, with clients, fault injection and an invariant checker. Both the randomized
+ * tests and the scripted scenarios use it.
  *
- *     struct trial t;
- *     trial_init(&t, &options, seed);
- *     trial_start(&t);
- *     trial_ask(&t, &(struct trial_request){.type = EVENT_REGISTER, .cell = 0, .node = t.nodes.node[1]});
- *     trial_fault(&t, FAULT_KILL, t.nodes.node[1], NULL, true);
- *     while (trial_step(&t, end_us))
+ *     struct simulation t;
+ *     simulation_init(&t, &options, seed);
+ *     simulation_start(&t);
+ *     simulation_send(&t, &(struct simulation_request){.type = EVENT_REGISTER, .node = t.nodes.node[1]});
+ *     simulation_set_fault(&t, FAULT_KILL, t.nodes.node[1], NULL, true);
+ *     while (simulation_step(&t, end_us))
  *         ;
- *     trial_fini(&t);                                       // t.truth.wrong: what was not as promised */
+ *     simulation_fini(&t);                  // t.invariants.violation describes the first violation, if any */
 #ifndef TESTS_SIM_TRIAL_H
 #define TESTS_SIM_TRIAL_H
 
 #include "tests/sim/truth.h"
 
-#define MS     UINT64_C(1000) /* in µs */
+#define MS     UINT64_C(1000) /* One millisecond of virtual time, which is counted in microseconds. */
 #define SECOND (1000 * MS)
 
 struct trial_options {
     unsigned n_nodes;
-    uint32_t session_ms, freshness_ms, compact_ms, uneven; /* struct cluster_options */
+    uint32_t session_ms, freshness_ms, compact_ms, uneven; /* Copied into struct cluster_options. */
     enum node_broken broken;
-    /* now and then a watch leaves something out, as etcd's did for a while: little can be checked then */
+    /* Watches occasionally skip events, as some etcd versions did. Most invariants cannot be checked in this mode. */
     bool is_lossy;
-    bool is_quiet; /* messages are quick, and none is lost or repeated */
+    bool is_quiet; /* Messages have minimal latency and are never lost or repeated. */
 };
 
 struct trial {
@@ -32,35 +32,36 @@ struct trial {
     struct vtime time;
     struct nodes nodes;
     struct truth truth;
-    struct list errands; /* requests on their way */
-    struct list heals;   /* faults that end by themselves */
-    bool is_healed;      /* there are none any more */
+    struct list errands; /* Client requests that have not reached their nodes yet. */
+    struct list heals;   /* Active faults, each with a timer that ends it. */
+    bool is_healed;      /* simulation_heal has cleared all faults. */
     struct description *descs[TRUTH_CELLS][TRUTH_VARIANTS];
 };
 
 void trial_init(struct trial *t, const struct trial_options *o, uint64_t seed);
 void trial_fini(struct trial *t);
-void trial_start(struct trial *t); /* all nodes */
-/* False: it is `until_us`, or something is wrong. */
+void trial_start(struct trial *t); /* Starts all nodes. */
+/* Runs the next event and checks the invariants. Returns false once `until_us` is reached or an invariant has been
+ * violated. */
 bool trial_step(struct trial *t, uint64_t until_us);
 struct node *trial_any_node(struct trial *t);
 
 /* ── clients ── */
 
 struct trial_request {
-    enum event_type type; /* EVENT_SYNC: LIST CONSISTENT */
-    unsigned cell;        /* of the truth */
+    enum event_type type; /* EVENT_SYNC stands for the command LIST CONSISTENT. */
+    unsigned cell;        /* Target instance, as an index into invariants.instances. */
     struct node *node;
-    unsigned variant;         /* REGISTER */
-    uint32_t hold_ms;         /* DEREGISTER */
-    bool is_off;              /* DRAIN */
-    enum check_status status; /* REPORT, of each third cell: those have a ttl check */
+    unsigned variant;         /* For REGISTER: selects the instance spec with port 8000 + variant. */
+    uint32_t hold_ms;         /* For DEREGISTER: how long re-registration is blocked. */
+    bool is_off;              /* For DRAIN: stop draining instead of starting. */
+    enum check_status status; /* For REPORT. Only every third instance has a TTL check to report on. */
 };
 
-/* It is sent now. Returns its number. */
+/* Sends a client request to r->node and returns its request id. */
 uint64_t trial_ask(struct trial *t, const struct trial_request *r);
 
-/* ── faults ── */
+/* ── fault injection ── */
 
 enum fault {
     FAULT_CUT,
@@ -79,14 +80,14 @@ enum fault {
     N_FAULTS
 };
 
-/* It begins or ends, now. `other`: of FAULT_NODES_CUT, whom `node` cannot reach. */
+/* Starts or ends a fault. For FAULT_PEER_PARTITION, `other` is the node that `node` cannot reach. */
 void trial_fault(struct trial *t, enum fault fault, struct node *node, const struct node *other, bool is_on);
-/* It begins now, and ends within `most_us`. */
+/* Starts a fault that ends automatically after a random time of up to `max_us`. */
 void trial_strike(struct trial *t, enum fault fault, struct node *node, uint32_t most_us);
-/* All faults end, all nodes run, and no message is late or lost any more. */
+/* Ends all faults, restarts or resumes all nodes, and disables slow and lost messages. */
 void trial_heal(struct trial *t);
 
-/* ── tests/sim/trial_faults.c, for trial.c ── */
+/* ── internal, defined in tests/sim/simulation_faults.c ── */
 void trial_set_messages(struct trial *t, bool is_bad);
 void trial_forget_faults(struct trial *t);
 

@@ -1,4 +1,5 @@
-/* What can go wrong in a trial (trial.h): links, processes, clocks, messages, and etcd itself. */
+/* Fault injection for the cluster simulation (simulation.h): partitions, process failures, message loss and etcd
+ * failures. */
 #include <stdlib.h>
 
 #include "base/must.h"
@@ -58,7 +59,7 @@ static void set_alone(struct trial *t, const struct node *n, bool is_alone)
         etcd_model_cut(n->etcd, is_alone, is_alone);
 }
 
-/* From a backup that is up to 20 s old. */
+/* Restores etcd from a backup that is up to 20 s old. */
 static void restore(struct trial *t)
 {
     uint64_t ago_us = rng_below(&t->rng, 20000000);
@@ -108,7 +109,7 @@ void trial_fault(struct trial *t, enum fault fault, struct node *n, const struct
     case FAULT_MESSAGES:
         trial_set_messages(t, is_on);
         break;
-    case FAULT_REPLACE: /* whoever did so took it for dead */
+    case FAULT_REPLACE: /* A stalled process is assumed dead, and a second one starts under its name. */
         if (n->is_up && is_on) {
             node_stop(n);
             (void)node_replace(n);

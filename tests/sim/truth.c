@@ -1,5 +1,5 @@
-/* See truth.h. Changes of etcd are looked at as they come; what takes time (a lease that lives on, a request without a
- * reply) is looked at each TICK_US. Values are read as an operator would read them, not by the code that is tested. */
+/* See invariants.h. Each etcd change is checked when it commits. Time bounds (overdue leases, missing replies) are
+ * checked every TICK_US. Values in etcd are parsed independently of the code under test. */
 #include "tests/sim/truth.h"
 
 #include <inttypes.h>
@@ -12,15 +12,16 @@
 #include "tests/sim/witness.h"
 
 #define TICK_US    250000
-#define TURNS_MAX  200 /* of a node in that time: it does not spin */
-#define PLACES     128 /* public revisions to one of etcd's */
+#define TURNS_MAX  200 /* A node that exceeds this many event loop iterations per TICK_US is in a busy loop. */
+#define PLACES     128 /* Number of client-visible revisions per etcd revision. */
 #define PORT       8000
-#define ANSWER_US  UINT64_C(15000000) /* a node that runs has answered by then */
-#define DECIDED_US UINT64_C(8000000)  /* what an owner ends may take so long until etcd has it */
-/* What nobody keeps is taken over by then, once that is known, and a second later for each node that does not. */
+#define ANSWER_US  UINT64_C(15000000) /* A running node must reply within this time. */
+#define DECIDED_US UINT64_C(8000000)  /* Time allowed for an owner's delete to commit in etcd. */
+/* Time allowed for another node to adopt an instance once its owner's session is known to have ended. One second is
+ * added per node, because each candidate may fail to act. */
 #define ADOPTED_US UINT64_C(3000000)
 
-/* ── the story ── */
+/* ── trace ── */
 
 static void tell(struct truth *t, const char *who, const char *fmt, va_list ap)
 {
@@ -62,14 +63,14 @@ void truth_fail(struct truth *t, const char *fmt, ...)
     truth_tell(t, "WRONG", "%s", t->wrong);
 }
 
-/* ── what etcd says ── */
+/* ── reading etcd's state ── */
 
 static const struct etcd_store *etcd(const struct truth *t)
 {
     return etcd_model_store(t->nodes->etcd);
 }
 
-/* NULL, and an id that is only held, are no instance. */
+/* Returns true if the value is a registered instance, and false for NULL or a re-registration block. */
 static bool is_kept(const struct etcd_kv *kv)
 {
     char text[32];
@@ -81,7 +82,7 @@ static const struct etcd_change *newest(const struct truth *t, const struct trut
     return etcd_store_last(etcd(t), c->key, c->key_len);
 }
 
-/* Was there a moment since that revision at which it was so? */
+/* Returns true if the instance's state in etcd satisfied `predicate` at any time from revision `since` on. */
 static bool was(const struct truth *t, const struct truth_cell *cell, int64_t since,
                 bool (*is_so)(const struct etcd_change *c, const struct truth_request *r),
                 const struct truth_request *r)
@@ -119,7 +120,7 @@ static const struct etcd_kv *epoch(const struct truth *t)
     return kv != NULL && witness_number(kv, "cluster") == etcd(t)->cluster ? kv : NULL;
 }
 
-/* ── leases ── */
+/* ── lease checks ── */
 
 static uint64_t kept_us(const struct truth *t, const struct truth_cell *c)
 {
@@ -188,7 +189,7 @@ static struct truth_cell *cell_of(struct truth *t, const char *service, const ch
     return NULL;
 }
 
-/* ── replies ── */
+/* ── reply checks ── */
 
 static void check_reads(struct truth *t, const struct truth_request *r)
 {
@@ -227,7 +228,8 @@ static bool claim(struct truth *t, struct truth_cell *cell, const struct truth_r
     return found != NULL;
 }
 
-/* A renewal may have been given by a view that was up to freshness_ms old, in which it was not deregistered yet. */
+/* Returns true if the instance exists or was deleted at most max_staleness before the request. Within that time, a node
+ * that has not yet seen the delete may still acknowledge a renewal. */
 static bool was_there(const struct truth *t, const struct truth_request *r)
 {
     const struct etcd_change *c = newest(t, r->cell);
@@ -294,7 +296,7 @@ static void on_reply(void *arg, struct node *n, const struct effect *x)
         truth_fail(t, "request %" PRIu64 ": %s is not true", x->u.reply.request, err_word(code));
 }
 
-/* ── what nodes show ── */
+/* ── checks of each node's view ── */
 
 static void on_asked(void *arg, struct node *n, const struct event *ev)
 {
@@ -304,7 +306,8 @@ static void on_asked(void *arg, struct node *n, const struct event *ev)
         cell_of(t, ev->service, ev->id)->idle_us = 0;
 }
 
-/* Changes of a copy of all come in no order: each is told at the newest revision until then. */
+/* Verifies that a change reported by a node matches etcd at revision `at`. Changes from a full resync are unordered and
+ * carry the newest revision seen so far, so theirs need not equal the key's revision. */
 static void check_shown(struct truth *t, const struct node *n, const struct effect *x, const struct truth_cell *c,
                         int64_t at)
 {
@@ -338,7 +341,7 @@ static void on_change(void *arg, struct node *n, const struct effect *x)
         truth_fail(t, "node %s: %s went back from revision %" PRIu64 " to %" PRIu64, n->name, c->name, *last, revision);
     *last = revision;
     if (e == NULL || revision <= witness_number(e, "offset"))
-        return; /* of an etcd that is no more */
+        return; /* The revision predates an etcd restore and cannot be verified. */
     check_shown(t, n, x, c, (int64_t)((revision - witness_number(e, "offset")) / PLACES));
 }
 
@@ -349,7 +352,7 @@ static void on_log(void *arg, struct node *n, const char *event, const char *wha
     truth_detail(arg, n->name, "%s %s%s%s", event, what, why[0] != '\0' ? ": " : "", why);
 }
 
-/* ── time ── */
+/* ── time bounds ── */
 
 static bool is_fresh(const struct node *n)
 {
@@ -367,7 +370,8 @@ static bool has_session(const struct truth *t, const struct node *n)
     return etcd_store_get(etcd(t), key, (size_t)len, INT64_MAX) != NULL;
 }
 
-/* Nothing lives on for ever. Time in which its owner may end nothing does not count; after it half a lease is left. */
+/* Verifies that an unrenewed instance expires, and that an orphaned one is adopted, in time. Time during which the
+ * owner cannot expire leases does not count, and at least half a lease remains after such a pause. */
 static void check_bound(struct truth *t, struct truth_cell *c, uint64_t passed_us, bool is_calm)
 {
     const struct node *owner = t->nodes->node[c->owner];
@@ -419,7 +423,7 @@ static void check_turns(struct truth *t, struct node *n)
     n->n_seen = n->n_turns;
 }
 
-/* Who has a session. */
+/* If the change creates or deletes a node key, adds a trace line that the node has joined or left. */
 static void tell_node(struct truth *t, const struct etcd_change *c)
 {
     size_t prefix = strlen(t->nodes->options.prefix) + strlen("nodes/");
@@ -445,7 +449,7 @@ void truth_look(struct truth *t)
     if (passed_us < TICK_US)
         return;
     t->ticked_us += passed_us;
-    bool is_calm = true, has_fresh = false; /* calm: all who run know what there is */
+    bool is_calm = true, has_fresh = false; /* all_fresh: every running node is up to date with etcd. */
     for (unsigned i = 0; i < t->nodes->n; i++) {
         struct node *n = t->nodes->node[i];
         has_fresh = has_fresh || is_fresh(n);
@@ -458,7 +462,8 @@ void truth_look(struct truth *t)
     check_waiting(t, passed_us);
 }
 
-/* A node that knows goes on showing what was lost, for its owner to put it again; after two sessions it is gone. */
+/* Returns true if the node may still differ from etcd because of a restore. After its resync, a node keeps instances
+ * that the restore lost for two session durations, so that their owners can write them back. */
 static bool is_puzzled(const struct truth *t, const struct node *n)
 {
     uint64_t known_us = 3 * t->nodes->options.session_ms * UINT64_C(1000) + DECIDED_US;

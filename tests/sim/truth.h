@@ -1,24 +1,23 @@
-/* What a cluster promises, checked from outside while it runs on virtual time. The witness is etcd's own
- * log: it has every change in the one order that all agree on, so that whatever a node says can be held against what
- * was there at that time.
+/* Invariant checker for the cluster simulation. Its reference is the etcd model's log, which contains every change in
+ * commit order, so each reply of a node can be compared with the actual state at that time. It checks that:
  *
- * - an acknowledged write is in the log, between its request and its reply;
- * - a consistent read is the state at one moment of those between its request and its reply;
- * - an acknowledged lease does not end early, counted from when its request was sent;
- * - what nobody renews any more is gone when its lease and the slack are over, each owner that died meanwhile aside;
- * - each write of an instance was a compare-and-swap, and fenced;
- * - what a node shows is what etcd had at that revision; it never goes back, and is never ahead;
- * - each request has one reply, in bounded time.
+ * - an acknowledged write is in the log between its request and its reply;
+ * - a consistent read returns the state at some point between its request and its reply;
+ * - an acknowledged lease, measured from when the request was sent, does not expire early;
+ * - an instance that is not renewed is removed after lease plus slack, with extra time for each owner failure;
+ * - every instance write is a fenced compare-and-swap;
+ * - a node's view matches etcd at the same revision, never moves backwards and is never ahead of etcd;
+ * - every request gets exactly one reply, in bounded time.
  *
- * The first thing that is wrong ends the run: `wrong` says what, `story` how it came to that. */
+ * The first violation ends the run. `violation` describes it, and `trace` lists the events that led to it. */
 #ifndef TESTS_SIM_TRUTH_H
 #define TESTS_SIM_TRUTH_H
 
 #include "base/buf.h"
 #include "tests/sim/node.h"
 
-#define TRUTH_CELLS    6 /* instances that may be */
-#define TRUTH_VARIANTS 3 /* descriptions of each: ports 8000, 8001, 8002 */
+#define TRUTH_CELLS    6 /* Number of instance ids that the simulation uses. */
+#define TRUTH_VARIANTS 3 /* Alternative specs per instance, with ports 8000, 8001 and 8002. */
 #define TRUTH_REQUESTS 8192
 #define TRUTH_CLAIMS   512
 
@@ -27,34 +26,35 @@ struct truth_cell {
     uint32_t lease_ms;
     char key[64], name[16];
     size_t key_len;
-    /* the promise: until then it must be there, unless somebody deregisters it */
+    /* End of the acknowledged lease. The instance must exist until then, unless a client deregisters it. */
     uint64_t until_us;
-    /* the bound: how long nobody has renewed it, while an owner could tell; and how long its owner has had no session
-     */
+    /* idle_us is the time without a renewal, counted only while the owner is up to date with etcd. orphan_us is how
+     * long the owner has had no etcd session. Both must stay bounded. */
     uint64_t idle_us, orphan_us;
     unsigned owner, owner_life;
     uint64_t owner_pauses;
-    int64_t claimed[TRUTH_CLAIMS]; /* deletes that a DEREGISTER has said were its own */
+    int64_t claimed[TRUTH_CLAIMS]; /* Revisions of deletes already matched to a DEREGISTER reply. */
     unsigned n_claimed;
 };
 
 struct truth_request {
     enum event_type type;
-    struct truth_cell *cell; /* NULL: of all */
+    struct truth_cell *cell; /* Target instance, or NULL for a read of all instances. */
     struct node *node;
     unsigned life, variant;
-    bool is_off;           /* DRAIN */
-    bool is_over, is_void; /* void: nobody can tell what is true */
-    int code;              /* of its reply; 1: it was lost */
+    bool is_off;           /* For DRAIN: stop draining instead of starting. */
+    bool is_over, is_void; /* A reply is unverifiable shortly after an etcd restore, or if watches lose events. */
+    int code;              /* Result code of the reply, or 1 if the node died before replying. */
     uint64_t sent_us, waited_us;
-    int64_t sent_revision; /* of etcd, then */
+    int64_t sent_revision; /* etcd's revision when the request was sent. */
 };
 
-/* What happened, so that a run that tests nothing is noticed. */
+/* Event counters, used to detect a run that exercises nothing. */
 struct truth_counts {
     unsigned acknowledged, refused, lost, expired, adopted, reads;
-    uint64_t waited_us;         /* most that a request waited for its reply */
-    uint64_t late_us, alone_us; /* most that an instance lived on after its time, and that it had no owner */
+    uint64_t waited_us; /* Longest time that a request waited for its reply. */
+    /* Longest time that an instance outlived its lease, and longest time that one had no owner. */
+    uint64_t late_us, alone_us;
 };
 
 struct truth {
@@ -62,36 +62,42 @@ struct truth {
     struct truth_cell cells[TRUTH_CELLS];
     struct truth_request requests[TRUTH_REQUESTS];
     size_t n_requests, first_open;
-    size_t seen; /* changes of etcd's log */
+    size_t seen; /* Number of entries of etcd's log that have been checked. */
     uint64_t ticked_us;
-    bool is_lossy; /* watches lose events: nobody can tell what a node does not know */
+    bool is_lossy; /* Watches lose events, so a node's view may legitimately differ from etcd. */
     bool was_restored;
-    uint64_t revisions[NODES_MAX][TRUTH_CELLS]; /* public ones, as each node's process has shown them */
+    /* Latest client-visible revision that each node's process has reported for each instance. */
+    uint64_t revisions[NODES_MAX][TRUTH_CELLS];
     unsigned lives[NODES_MAX];
     struct buf story;
     bool is_brief;
-    char wrong[256];         /* "": nothing */
-    char said[ERR_TEXT_MAX]; /* by the last reply that was an error */
+    char wrong[256];         /* Description of the first violation, or "" if there is none. */
+    char said[ERR_TEXT_MAX]; /* Text of the latest error reply. */
     struct truth_counts counts;
 };
 
-/* `nodes` with its options set; its hooks are the truth's from now on. */
+/* Installs the checker as the callbacks of `nodes`, whose options must already be set. */
 void truth_init(struct truth *t, struct nodes *nodes);
 void truth_fini(struct truth *t);
-void truth_tell(struct truth *t, const char *who, const char *fmt, ...) PRINTF_LIKE(3, 4);   /* a line of the story */
-void truth_detail(struct truth *t, const char *who, const char *fmt, ...) PRINTF_LIKE(3, 4); /* not in a brief one */
+/* Appends a timestamped line to the trace. */
+void truth_tell(struct truth *t, const char *who, const char *fmt, ...) PRINTF_LIKE(3, 4);
+/* Like invariants_trace, but does nothing if is_brief is set. */
+void truth_detail(struct truth *t, const char *who, const char *fmt, ...) PRINTF_LIKE(3, 4);
 void truth_fail(struct truth *t, const char *fmt, ...) PRINTF_LIKE(2, 3);
 
-/* A client sends this now: type, cell, node, variant and is_off are set. Returns its number, for node_ask. */
+/* Records a request that a client sends now. The caller sets type, instance, node, variant and is_off. Returns the
+ * request id for node_submit. */
 uint64_t truth_sent(struct truth *t, const struct truth_request *r);
-/* After each step of time. */
+/* Checks new etcd changes and the time bounds. Call it after each simulation step. */
 void truth_look(struct truth *t);
-/* Etcd was restored: what was promised since then may be lost, and what is on its way says nothing. */
+/* Call after restoring etcd from a backup. Leases acknowledged since the backup may be lost, and replies to pending
+ * requests are not verified. */
 void truth_restored(struct truth *t);
-/* Nothing but renewals has happened since the log had `from` changes: etcd was not written, but that the leader forgets
- * ids that were held. */
+/* Verifies that a period with only renewals, which began at log index `from`, caused no etcd writes. The leader's
+ * removal of expired re-registration blocks is allowed. */
 void truth_steady(struct truth *t, size_t from);
-/* All is well for long enough: every node knows what etcd knows. */
+/* Verifies that every node's registry matches etcd. Call it after the cluster has had time to recover from all
+ * faults. */
 void truth_settled(struct truth *t);
 
 #endif

@@ -1,10 +1,10 @@
-/* Open addressing, as in a roster, but each word also leads to its instance, and a block grows by three fifths and not
- * by two. Entries never move while readers may look: a removed one leaves a tombstone, and a block that gets full is
- * copied.
+/* Open addressing as in id_filter.c, except that each word also points to its instance and a block grows by three
+ * fifths instead of doubling. Entries never move while readers can see them: removal leaves a tombstone, and a full
+ * block is replaced by a copy.
  *
- * Thousands of instances may share one address. Side by side each of them would lengthen the search for all others, so
- * they move to a block of their own, whose words are found by a hash of the pointer. Only the control thread goes
- * there: to a reader the word that leads to it is one of that address like any other. */
+ * Thousands of instances may share one address. Stored inline, they would lengthen the probe sequences of other
+ * addresses, so they move to an overflow block keyed by a hash of the instance pointer. Only the control thread reads
+ * overflow blocks; readers treat the word that points to one as an ordinary entry. */
 #include "answer/db/addr_index.h"
 
 #include <stdlib.h>
@@ -12,22 +12,22 @@
 #include "base/hash.h"
 #include "base/must.h"
 
-#define KEY_BITS     19 /* of a hash, less what chooses the shard */
-#define POINTER_BITS 45 /* 48, less the low ones: malloc aligns to 16 */
-#define IS_CROWD     1U /* the lowest of them, which is free */
+#define KEY_BITS     19 /* Hash bits stored in a word; the other bits select the shard. */
+#define POINTER_BITS 45 /* A 48-bit pointer without its 3 low bits; malloc aligns to 16 bytes. */
+#define IS_CROWD     1U /* The unused lowest pointer bit marks a pointer to an overflow block. */
 #define EMPTY        0
 #define TOMBSTONE    1
-#define WORDS_SPARE  64 /* larger blocks are given back when seven eighths of them are empty */
+#define WORDS_SPARE  64 /* Blocks of at least this many words shrink when seven eighths empty. */
 
 _Static_assert(ADDRESSES_SHARDS == 1U << (32 - KEY_BITS), "shard and key are the whole hash");
 
 struct address_words {
     struct retired retired;
-    uint32_t cap, n_live, n_used; /* control thread, but for cap; used counts tombstones, too */
+    uint32_t cap, n_live, n_used; /* n_used includes tombstones. Readers may access only cap. */
     _Atomic uint64_t words[];
 };
 
-/* ── words ── */
+/* ── packing a key and a pointer into a word ── */
 
 static uint64_t word_of(uint32_t key, const void *to, unsigned is_crowd)
 {
@@ -51,7 +51,7 @@ static uint64_t load(const _Atomic uint64_t *word)
     return atomic_load_explicit(word, memory_order_relaxed);
 }
 
-/* ── blocks ── */
+/* ── hash table blocks ── */
 
 static uint32_t home_of(const struct address_words *b, uint32_t key)
 {
@@ -63,7 +63,7 @@ static uint32_t after(const struct address_words *b, uint32_t at)
     return at + 1 < b->cap ? at + 1 : 0;
 }
 
-/* The next word with this key from `*at` on, which begins at its home; NULL: no more. `b` may be NULL. */
+/* Returns the next word with this key and advances `*at`, or returns NULL. Start at first_of(). `b` may be NULL. */
 static _Atomic uint64_t *next_of(struct address_words *b, uint32_t key, uint32_t *at)
 {
     uint64_t word;
@@ -81,7 +81,7 @@ static uint32_t first_of(const struct address_words *b, uint32_t key)
     return b != NULL ? home_of(b, key) : 0;
 }
 
-/* There is an empty place or a tombstone. */
+/* Inserts a word. The block must have an empty slot or a tombstone. */
 static void place(struct address_words *b, uint64_t word)
 {
     uint32_t at = home_of(b, key_of(word));
@@ -93,7 +93,7 @@ static void place(struct address_words *b, uint64_t word)
     b->n_used += was == EMPTY;
 }
 
-/* In the place of `old`, which may be NULL, with room for `n` words and some more; NULL: no memory. */
+/* Copies `old` (may be NULL) into a block with room for over `n` words and retires it. NULL if out of memory. */
 static struct address_words *copy(struct address_words *old, uint32_t n, struct retire_batch *batch)
 {
     size_t cap = (size_t)n + (size_t)n * 3 / 5 + 1;
@@ -109,7 +109,7 @@ static struct address_words *copy(struct address_words *old, uint32_t n, struct 
     return b;
 }
 
-/* The block itself or a copy, with room for one more; NULL: no memory. */
+/* Returns `b` or a replacement that has room for one more word, or NULL if out of memory. */
 static struct address_words *with_room(struct address_words *b, struct retire_batch *batch)
 {
     if (b != NULL && 4 * ((uint64_t)b->n_used + 1) <= 3 * (uint64_t)b->cap)
@@ -117,7 +117,7 @@ static struct address_words *with_room(struct address_words *b, struct retire_ba
     return copy(b, b != NULL ? b->n_live + 1 : 1, batch);
 }
 
-/* Returns what is left: the block itself, a smaller one, or NULL. */
+/* Removes a word. Returns the block to use from now on: `b`, a smaller copy, or NULL if no words remain. */
 static struct address_words *drop(struct address_words *b, _Atomic uint64_t *word, struct retire_batch *batch)
 {
     atomic_store_explicit(word, TOMBSTONE, memory_order_release);
@@ -129,10 +129,10 @@ static struct address_words *drop(struct address_words *b, _Atomic uint64_t *wor
     if (b->cap < WORDS_SPARE || 8 * (uint64_t)b->n_live > b->cap)
         return b;
     struct address_words *next = copy(b, b->n_live, batch);
-    return next != NULL ? next : b; /* the large one will do */
+    return next != NULL ? next : b; /* Keep the large block if allocation fails. */
 }
 
-/* ── crowds ── */
+/* ── overflow blocks ── */
 
 static uint64_t member_of(const struct instance *i)
 {
@@ -149,7 +149,7 @@ static _Atomic uint64_t *member_find(struct address_words *crowd, uint64_t membe
     return word;
 }
 
-/* `word` leads to the crowd. */
+/* Adds an instance to the overflow block that `word` points to. */
 static int crowd_add(_Atomic uint64_t *word, const struct instance *i, struct retire_batch *batch)
 {
     struct address_words *crowd = pointer_of(load(word));
@@ -164,7 +164,7 @@ static int crowd_add(_Atomic uint64_t *word, const struct instance *i, struct re
     return 0;
 }
 
-/* False: it was the last one. */
+/* Removes an instance from the overflow block. Returns false if the block became empty and was retired. */
 static bool crowd_remove(_Atomic uint64_t *word, const struct instance *i, struct retire_batch *batch)
 {
     struct address_words *crowd = pointer_of(load(word));
@@ -177,7 +177,7 @@ static bool crowd_remove(_Atomic uint64_t *word, const struct instance *i, struc
     return crowd != NULL;
 }
 
-/* Those that were side by side: the first word leads to all of them, the others go. */
+/* Moves the inline entries of one hash to a new overflow block. The first entry becomes the pointer to it. */
 static int crowd_begin(struct address_words *b, _Atomic uint64_t *const together[ADDRESSES_TOGETHER])
 {
     struct address_words *crowd = copy(NULL, ADDRESSES_TOGETHER + 1, NULL);
@@ -192,7 +192,7 @@ static int crowd_begin(struct address_words *b, _Atomic uint64_t *const together
     return 0;
 }
 
-/* ── addresses ── */
+/* ── public interface ── */
 
 void addresses_fini(struct addresses *a)
 {
@@ -254,7 +254,7 @@ void addresses_remove(struct addresses *a, uint32_t hash, const struct instance 
     }
 }
 
-/* False: enough. */
+/* Calls `each` for the instances of an overflow block. Returns false if the callback stopped the iteration. */
 static bool crowd_each(const struct address_words *crowd, bool (*each)(void *arg, struct instance *i), void *arg)
 {
     for (uint32_t i = 0; i < crowd->cap; i++)

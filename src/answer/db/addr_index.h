@@ -1,13 +1,13 @@
-/* Which instances are at an address: for the control thread, which finds them, and for readers, who only ask whether
- * there are any. A set of 64-bit words, 11 to 13 bytes for each address of an instance where there are many; nothing of
- * an instance is looked at.
+/* Index from IP address to instances, for reverse lookups. The control thread enumerates the instances; workers only
+ * test whether there are any. A large index takes 11 to 13 bytes per instance address. Instance pointers are never
+ * dereferenced here.
  *
- *     hash of an address ─► shard (13 bits) ─► words: [ the other 19 bits | pointer 45 ] [..] [..]   linear probing
- *                                                                             └─► an instance
- *     more than ADDRESSES_TOGETHER of one hash:                               └─► a set of words for them alone
+ *     address hash ─► shard (13 bits) ─► words: [ other 19 hash bits | pointer 45 ] [..] [..]   linear probing
+ *                                                                       └─► an instance
+ *     more than ADDR_INDEX_INLINE_MAX instances with one hash:          └─► an overflow block of words
  *
- * An address whose hash is not in it has no instance; one whose hash is may have some (a chance of n / 2^32 for one
- * that has none), so who finds instances compares. One writer, the control thread; readers take no lock. */
+ * False positives occur with probability n / 2^32, so the caller must compare the addresses of the instances found.
+ * There are no false negatives. Only the control thread writes; readers take no lock. */
 #ifndef ANSWER_DB_ADDR_INDEX_H
 #define ANSWER_DB_ADDR_INDEX_H
 
@@ -26,19 +26,20 @@ struct instance;
 struct address_words;
 
 struct addresses {
-    _Atomic(struct address_words *) shards[ADDRESSES_SHARDS]; /* NULL: empty */
+    _Atomic(struct address_words *) shards[ADDRESSES_SHARDS]; /* NULL for an empty shard. */
 };
 
-/* When there are no readers any more. */
+/* Frees the index's memory. All readers must have stopped. */
 void addresses_fini(struct addresses *a);
+/* Hashes a binary IPv4 or IPv6 address for the functions below. */
 uint32_t addresses_hash(const void *address, size_t len, uint64_t key);
-/* Nothing happens if it is there already. ERR_NOMEM: nothing has changed. */
+/* Adds the instance unless it is present. Replaced blocks go to `batch`. On ERR_NOMEM the index is unchanged. */
 int addresses_add(struct addresses *a, uint32_t hash, const struct instance *i, struct retire_batch *batch) MUST_CHECK;
-/* Nothing happens if it is not there. */
+/* Removes the instance if it is present. Replaced blocks go to `batch`. */
 void addresses_remove(struct addresses *a, uint32_t hash, const struct instance *i, struct retire_batch *batch);
-/* Calls `each` for the instances of a hash, in no order, until it returns false. */
+/* Calls `each` for every instance with this address hash, in unspecified order, until it returns false. */
 void addresses_each(const struct addresses *a, uint32_t hash, bool (*each)(void *arg, struct instance *i), void *arg);
-/* Readers. */
+/* Returns true if any instance has this address hash. Workers may call this. */
 bool addresses_has(const struct addresses *a, uint32_t hash);
 
 #endif

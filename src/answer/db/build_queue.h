@@ -1,9 +1,9 @@
-/* Names that readers want: a ring for each reader, from it to the control thread, which builds what is wanted. One
- * writer, one reader, no locks, nothing allocated. Wants are numbered as they are posted; numbers wrap. A name that is
- * in the ring already is not posted again, as far as `recent` knows: a burst of questions for one name is one want.
+/* A queue through which one worker asks the control thread to build the response templates of uncached names. It is a
+ * single-producer, single-consumer ring without locks or allocation. Requests have wrapping sequence numbers.
+ * Duplicates are suppressed on a best-effort basis, so a burst of queries for one name posts one request.
  *
- *     reader    posted ──►  [ name 7 ][ name 8 ][ name 9 ]
- *     control                 taken ──────────────► 10        when they are built and published: served = taken */
+ *     worker           posted ──►  [ name 7 ][ name 8 ][ name 9 ]
+ *     control thread                 taken ──────────────► 10      once built and published: completed = taken */
 #ifndef ANSWER_DB_BUILD_QUEUE_H
 #define ANSWER_DB_BUILD_QUEUE_H
 
@@ -14,27 +14,27 @@
 #include "dns/name.h"
 
 struct want {
-    struct dns_name name; /* folded exact */
-    uint8_t region;       /* of whoever asks for it: answer/db/regions.h */
+    struct dns_name name; /* The name to build, in lower case. */
+    uint8_t region;       /* Region number of the querying client (answer/db/regions.h). */
 };
 
-#define WANTS        1024 /* posted and not taken at most; a power of two */
+#define WANTS        1024 /* Maximum number of queued requests; a power of two. */
 #define WANTS_RECENT 256
 
 struct want_ring {
-    _Alignas(64) _Atomic uint32_t posted; /* these two: the reader's */
-    uint32_t recent[WANTS_RECENT];        /* by hash of a name: the number of a want */
-    _Alignas(64) _Atomic uint32_t taken;  /* these two: the control thread's */
+    _Alignas(64) _Atomic uint32_t posted; /* Requests posted so far. Written by the worker. */
+    uint32_t recent[WANTS_RECENT];        /* Latest sequence number by name hash, to find duplicates. */
+    _Alignas(64) _Atomic uint32_t taken;  /* Requests dequeued. The control thread writes this and `completed`. */
     _Atomic uint32_t served;
     struct want wants[WANTS];
 };
 
-/* Reader. A name folded exactly, which will be served when `posted` is; false: the ring is full. */
+/* Requests a build of the lower-case name. Returns false if the queue is full. Owning worker only. */
 bool want_post(struct want_ring *r, const uint8_t *name, uint8_t len, uint8_t region);
-/* Control thread: the next one, which is its until want_take; NULL: none. */
+/* peek returns the oldest request, valid until pop removes it, or NULL if there is none. Control thread only. */
 const struct want *want_next(const struct want_ring *r);
 void want_take(struct want_ring *r);
-/* Control thread: what was taken is published. Returns whether that is news. */
+/* Marks all dequeued requests as completed. Returns true if any were newly completed. Control thread only. */
 bool want_serve(struct want_ring *r);
 
 #endif

@@ -1,13 +1,11 @@
-/* The life of the published answers: one block shared by the control thread and the workers, and one reader per worker,
- * each on cache lines of its own.
+/* Creates and frees the answer database and its cache-line-aligned readers, one per worker.
  *
- * Rotation positions live in the readers, in chunks that are found by a name's rotation id, so that a worker counts
- * without sharing. The control thread hands the ids out and allocates the chunk of every reader before a name with such
- * an id can be seen; a worker therefore never finds a missing chunk and never allocates. A freed id is used again: a
- * worker that still answers from the former name then moves a position that starts at random anyway.
+ * Each reader has its own rotation positions, so workers advance them without sharing memory. The positions are stored
+ * in chunks and indexed by a name's rotation id. The control thread allocates the chunk in every reader before it
+ * publishes an id, so a worker never allocates. Freed ids are reused at once: a worker that still answers from the old
+ * name only advances a position whose starting value is random anyway.
  *
- * Memory may be short when a reader or an id is made; an id that could not be made for all readers is made again later.
- */
+ * If a chunk cannot be allocated for every reader, the next rotation_acquire allocates the missing ones. */
 #include "answer/db/snapshot.h"
 
 #include <stdlib.h>

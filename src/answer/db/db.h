@@ -1,19 +1,19 @@
-/* The published answers: what the control thread builds and the workers read.
+/* The answer database, which the control thread builds and the workers read.
  *
- * Control thread: publish/publish builds a `struct answer_body` for each touched name and swaps it in; what it replaced
- * is retired and freed after a grace period (base/rcu.h). Workers: answer/answer finds a node by a hash of the
- * folded whole name and writes the answer from its body. Readers never allocate, lock or write anything shared.
+ * The control thread (publish/publish.h) builds a response template for each changed name and swaps it in. The old
+ * template is freed after an RCU grace period (base/rcu.h). A worker (answer/answer.h) finds a node by the hash of the
+ * normalised name and writes the response from its template, without allocating or locking.
  *
- *     answers ──► shard[64] ──► slots ──► node {folded name, rotation id}
- *                                          └──► body {sets by type: RRs in wire form, offsets, schedule;
- *                                                     expiry bound; EDE}
+ *     answer_db ──► shard[64] ──► slots ──► node {normalised name, rotation id}
+ *                                             └──► template {RRsets: wire-format records, offsets, weighted schedule;
+ *                                                            expiry bound; EDE}
  *
- * A node exists for every name that exists, so also for empty non-terminals (no body): a missing node is NXDOMAIN
- * inside a domain and REFUSED outside. Only ids have none until they are asked for: the node of their service leads to
- * a roster of them.
+ * Every existing name has a node, including empty non-terminals, which have no template. A missing node means NXDOMAIN
+ * inside a domain and REFUSED outside. Instance names are the exception: they get a node when first queried, and until
+ * then are listed in the id filter of their service's node.
  *
- * Names that nobody asks for have no answers, and cost next to nothing when they change. A worker that is asked for one
- * posts its name to the control thread (answer/db/build_queue.h) and asks again when the name was built. */
+ * Templates are built lazily, so changes to names that are not queried cost almost nothing. On a cache miss the worker
+ * posts a build request (answer/db/build_queue.h) and retries the query after the build. */
 #ifndef ANSWER_DB_DB_H
 #define ANSWER_DB_DB_H
 
@@ -25,46 +25,47 @@
 #include "base/metrics.h"
 #include "dns/name.h"
 
-struct answers;       /* one per server */
-struct answer_reader; /* one per worker thread: rotation positions, generator, counters */
+struct answers;       /* One per server. */
+struct answer_reader; /* Per-worker state: rotation positions, random number generator and counters. */
 
 struct answer_limits {
     bool is_ra_always;
-    bool has_chaos;        /* version.bind, hostname.bind, id.server are answered */
-    const char *version;   /* borrowed for ever */
-    const char *server_id; /* host name or configured id */
+    bool has_chaos;        /* Answer class CH queries for version.bind, hostname.bind and id.server. */
+    const char *version;   /* Text of version.bind. Not copied; must outlive the database. */
+    const char *server_id; /* Text of id.server: the host name or the configured id. */
 };
 
-/* `n_readers` workers will read. ERR_NOMEM. */
+/* Creates an empty database for `n_readers` workers. Returns 0 or ERR_NOMEM. */
 int answers_new(unsigned n_readers, uint64_t seed, struct answers **out) MUST_CHECK;
-/* After every reader has ended. */
+/* Frees the database. All workers must have stopped. Accepts NULL. */
 void answers_free(struct answers *a);
+/* Returns the reader of the worker with this index. The database owns it. */
 struct answer_reader *answers_reader(struct answers *a, unsigned index);
-/* Worker: it may ask answer/answer, and use what that returns, only between these two; offline at first. While it is
- * online nothing that is replaced can be freed, so it must not wait for anything. */
+/* Enter and leave the worker's RCU read section; a reader starts offline. The worker may call answer_batch and use its
+ * results only while online. It must not block then, because that delays the freeing of replaced data. */
 void answer_reader_online(struct answer_reader *r);
 void answer_reader_offline(struct answer_reader *r);
-/* Control thread: bytes that were replaced and that a worker may still look at. */
+/* Returns the size in bytes of replaced data that workers may still be reading. Control thread only. */
 size_t answers_retired(const struct answers *a);
-/* What the answers are made from: all that is registered; all that was, some time ago, which they then say to clients
- * with EDNS (EDE 3, where it fits); or nothing yet, and then they are SERVFAIL, so that clients ask another server at
- * once. */
+/* Freshness of the registry data behind the responses. With VIEW_STALE, EDNS responses carry EDE 3 if it fits. With
+ * VIEW_NONE (not loaded yet), local names get SERVFAIL so that clients try another server immediately. */
 enum answers_view { VIEW_CURRENT, VIEW_STALE, VIEW_NONE };
-/* Control thread. VIEW_CURRENT at first. */
+/* Sets the freshness of the data, which is initially VIEW_CURRENT. Control thread only. */
 void answers_set_view(struct answers *a, enum answers_view view);
-/* Control thread: were names built since the last call that this reader had asked for? Then it is to be woken. */
+/* Returns true if build requests of this worker have completed since the last call. Control thread only. */
 bool answers_take_news(struct answers *a, unsigned index);
 
-/* Free-running counters of one worker; the owner does a plain add, others read them torn-free (relaxed atomics). */
-#define ANSWER_TYPES 66 /* counted by number: up to HTTPS (65); 0: all others */
+/* Per-worker counters. Only the owning worker writes them; other threads read them with relaxed atomics. */
+#define ANSWER_TYPES 66 /* Query types up to HTTPS (65) are counted individually, all others at index 0. */
 struct answer_counters {
     _Atomic uint64_t queries, noerror, nxdomain, nodata, refused, formerr, notimp, badvers, servfail, truncated,
         dropped;
     _Atomic uint64_t badcookie;
-    _Atomic uint64_t limited; /* strangers that got a short answer in place of theirs */
-    _Atomic uint64_t cold;    /* times that a name was not built yet; the query counts when it is answered */
-    _Atomic uint64_t by_type[2][ANSWER_TYPES]; /* what was answered over UDP, and over TCP */
+    _Atomic uint64_t limited;                  /* Queries over the rate limit, which got a minimal response. */
+    _Atomic uint64_t cold;                     /* Lookups that had to wait for a template; not included in `queries`. */
+    _Atomic uint64_t by_type[2][ANSWER_TYPES]; /* Responses by transport (0 UDP, 1 TCP) and query type. */
 };
+/* Returns the worker's counters, which any thread may read. */
 const struct answer_counters *answer_reader_counters(const struct answer_reader *r);
 
 extern const struct metric_table answer_metrics;

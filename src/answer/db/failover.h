@@ -6,9 +6,9 @@
 #include "registry/registry.h"
 
 struct elsewhere {
-    uint8_t clusters[FAILOVER_MAX]; /* service_policy.failover */
-    uint32_t ttl_s;                 /* of their answers at most, so that clients come home soon */
-    uint32_t apex_len;              /* of our domain, which the name ends with */
+    uint8_t clusters[FAILOVER_MAX]; /* The clusters to try, copied from service_policy.failover. */
+    uint32_t ttl_s;    /* Caps the TTL of remote answers, so that clients soon return to local instances. */
+    uint32_t apex_len; /* Wire length of the local domain in which the name lies. */
 };
 
 #endif

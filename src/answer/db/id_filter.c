@@ -1,6 +1,6 @@
-/* Open addressing over 32-bit words. Entries never move while readers may look: a new one goes into an empty place or a
- * tombstone, a removed one leaves a tombstone. When more than three quarters are in use a copy without tombstones takes
- * its place, with room for an eighth more at least, so that copying costs each change a constant on average. */
+/* Open addressing over 32-bit words. Entries never move while readers can see them: insertion fills an empty slot or a
+ * tombstone, and removal leaves a tombstone. Above three quarters full, the block is replaced by a copy without
+ * tombstones and with at least an eighth of headroom, so the amortised cost of a change is constant. */
 #include "answer/db/id_filter.h"
 
 #include <stdlib.h>
@@ -11,7 +11,7 @@
 #define PLACE_EMPTY     0
 #define PLACE_TOMBSTONE 1
 #define PLACES_MIN      4
-#define PLACES_SPARE    64 /* larger blocks are given back when seven eighths of them are empty */
+#define PLACES_SPARE    64 /* Blocks with more slots than this shrink when seven eighths empty. */
 
 uint32_t roster_hash(const void *id, size_t len, uint64_t key)
 {
@@ -19,7 +19,7 @@ uint32_t roster_hash(const void *id, size_t len, uint64_t key)
     return hash > PLACE_TOMBSTONE ? hash : hash + 2;
 }
 
-/* The caller knows that there is an empty place or a tombstone. */
+/* Inserts a hash. The filter must have an empty slot or a tombstone. */
 static void place(struct roster *r, uint32_t hash)
 {
     uint32_t i = hash & r->mask, was;
@@ -30,7 +30,7 @@ static void place(struct roster *r, uint32_t hash)
     r->n_used += was == PLACE_EMPTY;
 }
 
-/* A copy with room for `n` entries and some more. */
+/* Returns a copy of `old` (may be NULL) with room for more than `n` entries, or NULL if out of memory. */
 static struct roster *copy(const struct roster *old, uint32_t n)
 {
     uint32_t cap = PLACES_MIN;
@@ -84,7 +84,7 @@ void roster_remove(struct roster **r, uint32_t hash, struct retire_batch *batch)
     if (old->mask < PLACES_SPARE || 8 * (uint64_t)old->n_live > old->mask)
         return;
     struct roster *next = copy(old, old->n_live);
-    if (next != NULL) /* else the large one will do */
+    if (next != NULL) /* Keep the large block if allocation fails. */
         replace(r, next, batch);
 }
 

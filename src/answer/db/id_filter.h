@@ -1,10 +1,10 @@
-/* Which ids a service has, for readers, in a few bytes each: a set of 32-bit hashes, so that ids need no node in the
- * table of names before they are asked for. An id whose hash is not in it does not exist; one whose hash is may exist
- * (a chance of n / 2^32 for one that does not).
+/* A set of the 32-bit hashes of a service's instance ids. Workers use it to test whether an id may exist, so instance
+ * names need no node in the name table until they are queried. False positives occur with probability n / 2^32; there
+ * are no false negatives.
  *
- * One writer, the control thread; readers take no lock. Adding and removing are one store each; a roster that gets full
- * of entries and tombstones is copied into another block, and the old one is retired. The owner then tells readers
- * where the new one is. Equal hashes of two ids are two entries, so removing one leaves the other. */
+ * Only the control thread writes; readers take no lock. Adding or removing an id is a single store. A full filter is
+ * copied and the old block retired, after which the owner must publish the new pointer. Two ids with equal hashes have
+ * two entries, so removing one leaves the other. */
 #ifndef ANSWER_DB_ID_FILTER_H
 #define ANSWER_DB_ID_FILTER_H
 
@@ -19,17 +19,17 @@
 struct roster {
     struct retired retired;
     uint32_t mask;
-    uint32_t n_live, n_used; /* control thread; used counts tombstones, too */
+    uint32_t n_live, n_used; /* n_used includes tombstones. Control thread only. */
     _Atomic uint32_t hashes[];
 };
 
-/* Of an id, folded loosely. */
+/* Hashes an instance id, which must be normalised (lower case, '_' replaced by '-'). */
 uint32_t roster_hash(const void *id, size_t len, uint64_t key);
-/* `*r` is NULL while the set is empty, and may be another block afterwards: the one before is in the batch. ERR_NOMEM:
- * nothing has changed. */
+/* Add or remove a hash; a hash to be removed must be present. `*f` is NULL for an empty set. Both functions may replace
+ * `*f` and retire the old block to `batch`. On ERR_NOMEM the filter is unchanged. */
 int roster_add(struct roster **r, uint32_t hash, struct retire_batch *batch) MUST_CHECK;
-void roster_remove(struct roster **r, uint32_t hash, struct retire_batch *batch); /* must be in it */
-/* Readers. */
+void roster_remove(struct roster **r, uint32_t hash, struct retire_batch *batch);
+/* Returns true if the filter contains the hash. Workers may call this. */
 bool roster_has(const struct roster *r, uint32_t hash);
 
 #endif

@@ -1,7 +1,6 @@
-/* Subnets may lie in each other, and the longest wins. So that a lookup is one binary search, and most of IPv4 need
- * none, they are cut into ranges that do not overlap. That is one way through the subnets in the order of their first
- * addresses, with those that are open around the place at hand on a stack: a range begins where a subnet begins, and
- * where the innermost one ends. */
+/* Subnets may be nested, and the longest prefix wins. They are flattened into disjoint ranges, so that a lookup is at
+ * most one binary search. Flattening is one pass over the subnets sorted by first address, with the enclosing subnets
+ * on a stack: a new range starts wherever a subnet starts or the innermost one ends. */
 #include "answer/db/regions.h"
 
 #include <stdlib.h>
@@ -16,13 +15,13 @@ struct subnet {
     uint8_t prefix_len, value;
 };
 
-/* The subnets of one family. */
+/* The subnets of one address family. */
 struct subnets {
     struct subnet *items;
     size_t n;
 };
 
-#define DEPTH_MAX 129 /* different subnets around an address */
+#define DEPTH_MAX 129 /* Maximum nesting of subnets: prefix lengths 0 to 128. */
 
 static struct region_number number_of(const uint8_t *address, bool is_v6)
 {
@@ -36,7 +35,7 @@ static inline bool is_before(const struct region_number *a, const struct region_
     return a->at[0] != b->at[0] ? a->at[0] < b->at[0] : a->at[1] < b->at[1];
 }
 
-/* ── cutting ── */
+/* ── flattening subnets into ranges ── */
 
 static void subnets_add(struct subnets *s, const struct config_network *network, uint8_t value)
 {
@@ -51,7 +50,7 @@ static bool is_at(const struct region_number *a, const struct region_number *b)
     return a->at[0] == b->at[0] && a->at[1] == b->at[1];
 }
 
-/* The outer one of two that begin together comes first. */
+/* Orders subnets by first address, then by prefix length, so that an enclosing subnet comes first. */
 static int by_place(const void *a, const void *b)
 {
     const struct subnet *x = a, *y = b;
@@ -60,7 +59,7 @@ static int by_place(const void *a, const void *b)
     return is_before(&x->first, &y->first) ? -1 : 1;
 }
 
-/* The address behind the subnet; false: there is none. */
+/* Computes the first address after the subnet. Returns false if the subnet reaches the end of the address space. */
 static bool end_of(const struct subnet *s, struct region_number *out)
 {
     out->at[0] = s->first.at[0] | (s->prefix_len < 64 ? UINT64_MAX >> s->prefix_len : 0);
@@ -72,7 +71,7 @@ static bool end_of(const struct subnet *s, struct region_number *out)
     return (out->at[0] | out->at[1]) != 0;
 }
 
-/* Of what is said of one address the last holds. */
+/* Starts a range at `from`, replacing any range with the same start. Adjacent ranges of equal value are merged. */
 static void begin_range(struct region_range *out, uint32_t *n, const struct region_number *from, uint8_t value)
 {
     if (*n > 0 && is_at(&out[*n - 1].from, from))
@@ -82,7 +81,7 @@ static void begin_range(struct region_range *out, uint32_t *n, const struct regi
     out[(*n)++] = (struct region_range){*from, value};
 }
 
-/* Writes at most 2n + 1 ranges. */
+/* Converts n subnets into at most 2n + 1 disjoint ranges. Returns the number of ranges. */
 static uint32_t cut(struct subnets *s, struct region_range *out)
 {
     const struct subnet *open[DEPTH_MAX];
@@ -97,7 +96,7 @@ static uint32_t cut(struct subnets *s, struct region_range *out)
             begin_range(out, &n, &end, depth > 0 ? open[depth - 1]->value : 0);
         }
         if (next == NULL || (depth > 0 && by_place(next, open[depth - 1]) == 0))
-            continue; /* a resolver may be told twice */
+            continue; /* Skip duplicates: a resolver network may be configured twice. */
         open[depth++] = next;
         begin_range(out, &n, &next->first, next->value);
     }
@@ -180,9 +179,9 @@ int regions_new(const struct regions_options *o, struct regions **out)
     return 0;
 }
 
-/* ── looking up ── */
+/* ── lookup ── */
 
-/* The last range that does not begin behind the address. */
+/* Returns the range that contains the address, by binary search. */
 static const struct region_range *range_at(const struct regions *r, const struct region_map *m,
                                            const struct region_number *a)
 {
@@ -202,14 +201,14 @@ uint8_t regions_search(const struct regions *r, const uint8_t *address, size_t l
     return range_at(r, &r->clients[len == 16], &a)->value;
 }
 
-/* How many leading bits two different numbers share. */
+/* Returns the number of leading bits that two different addresses share. */
 static uint8_t common(const struct region_number *a, const struct region_number *b)
 {
     uint64_t upper = a->at[0] ^ b->at[0], lower = a->at[1] ^ b->at[1];
     return (uint8_t)(upper != 0 ? __builtin_clzll(upper) : 64 + __builtin_clzll(lower));
 }
 
-/* One bit more than the address shares with its nearest neighbours of other values. */
+/* The scope is one bit longer than the longest prefix that the address shares with a neighbouring range. */
 uint8_t regions_at_scope(const struct regions *r, const uint8_t *address, size_t len, uint8_t *scope)
 {
     const struct region_map *m = &r->clients[len == 16];

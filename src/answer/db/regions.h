@@ -1,6 +1,6 @@
-/* Regions by address: where a client or an instance is. Made from the configuration as a whole and never changed;
- * workers read it as part of the world. Regions have numbers from 1, in the order of their names, which is the same on
- * all nodes; 0 is no region. */
+/* Maps client and instance addresses to regions. The map is built from the configuration, is immutable, and is part of
+ * the snapshot that workers read. Regions are numbered from 1 in name order, so all cluster nodes agree on the numbers.
+ * 0 means no region. */
 #ifndef ANSWER_DB_REGIONS_H
 #define ANSWER_DB_REGIONS_H
 
@@ -15,33 +15,33 @@
 
 struct regions_options {
     const struct config_region *regions;
-    size_t n;                               /* 0: there are no regions */
-    const char *own;                        /* the region of clients that are in no subnet, folded; NULL: none */
-    uint8_t threshold;                      /* see answer/db/spillover.h */
-    const struct config_network *resolvers; /* whose clients' subnets are believed */
+    size_t n;          /* Number of regions; may be 0. */
+    const char *own;   /* Normalised name of the region of clients outside all subnets, or NULL. */
+    uint8_t threshold; /* Healthy percentage below which a region spills over (answer/db/spillover.h). */
+    const struct config_network *resolvers; /* Resolvers whose EDNS Client Subnet option is trusted. */
     size_t n_resolvers;
 };
 
-struct region_number { /* an address; of IPv4 the upper half of the first has it */
+struct region_number { /* An IP address as a 128-bit integer. IPv4 uses the top 32 bits of at[0]. */
     uint64_t at[2];
 };
 
-/* Addresses from here to the next range, which is of another value. */
+/* Assigns `value` to the addresses from `from` up to the start of the next range, which has a different value. */
 struct region_range {
     struct region_number from;
     uint8_t value;
 };
 
 struct region_map {
-    uint32_t first, n; /* of the ranges; n is at least 1, and the first range begins at 0 */
+    uint32_t first, n; /* A non-empty slice of regions.ranges, whose first range starts at address 0. */
 };
 
 #define REGION_HALVES 65536
 #define REGION_MIXED  UINT8_MAX
 
 struct region {
-    char name[REGION_NAME_MAX + 1]; /* folded */
-    uint8_t near[CONFIG_LIST_MAX];  /* numbers less 1, as answer/db/spillover.h wants them */
+    char name[REGION_NAME_MAX + 1]; /* Normalised to lower case. */
+    uint8_t near[CONFIG_LIST_MAX];  /* Fallback regions as zero-based indexes (region number - 1). */
     uint8_t n_near;
 };
 
@@ -49,26 +49,27 @@ struct regions {
     struct retired retired;
     uint8_t n, own, threshold;
     struct region list[CONFIG_REGIONS_MAX];
-    struct region_map clients[2], resolvers[2]; /* of IPv4, of IPv6 */
-    uint8_t v4[REGION_HALVES]; /* the region of all IPv4 addresses that begin with these 16 bits, or REGION_MIXED */
+    struct region_map clients[2], resolvers[2]; /* Index 0 is IPv4, index 1 is IPv6. */
+    uint8_t v4[REGION_HALVES];                  /* The region of each IPv4 /16, or REGION_MIXED if it spans several. */
     struct region_range ranges[];
 };
 
-/* ERR_NOMEM. One allocation: freed or retired by its owner. */
+/* Builds the map as one allocation, which the caller frees or retires. Returns 0 or ERR_NOMEM. */
 int regions_new(const struct regions_options *o, struct regions **out) MUST_CHECK;
-/* The region of the longest subnet that holds the address of `len` bytes (4 or 16, else it is in none); 0: it is in
- * none. */
+/* Return the region of an address by longest prefix match, or 0 if no subnet matches or `len` is not 4 or 16.
+ * regions_at avoids the binary search for most IPv4 addresses. */
 uint8_t regions_search(const struct regions *r, const uint8_t *address, size_t len);
 static inline uint8_t regions_at(const struct regions *r, const uint8_t *address, size_t len)
 {
     uint8_t region = len == 4 ? r->v4[wire_get16(address)] : REGION_MIXED;
     return region != REGION_MIXED ? region : regions_search(r, address, len);
 }
-/* The same, and how many leading bits of the address say so: all addresses that begin with them are there. */
+/* Like regions_at, and sets `*scope` to the length of the shortest prefix whose addresses all have this region. */
 uint8_t regions_at_scope(const struct regions *r, const uint8_t *address, size_t len, uint8_t *scope);
+/* Returns true if EDNS Client Subnet options from this resolver address are trusted. */
 bool regions_believe(const struct regions *r, const uint8_t *resolver, size_t len);
-uint8_t regions_named(const struct regions *r, const char *folded); /* 0: there is none */
-/* Do their numbers mean the same? Both may be NULL. */
+uint8_t regions_named(const struct regions *r, const char *folded); /* Returns the region's number, or 0. */
+/* Returns true if both maps assign the same numbers to the same region names. Either may be NULL. */
 bool regions_are_same(const struct regions *a, const struct regions *b);
 
 #endif

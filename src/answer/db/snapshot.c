@@ -1,9 +1,8 @@
-/* The names of a world as a forest: a node for each published name and for each name between it and its apex, so that a
- * name without a node does not exist (RFC 8020), whatever its type. A node lives while it is published for itself or
- * has nodes right below it.
+/* The names of a snapshot form one tree per apex. Every published name and every name between it and its apex has a
+ * node, so a name without a node does not exist (RFC 8020). A node lives while it is published or has children.
  *
- * Making a node makes its parents first, so a reader never finds a name whose parent is missing; removing goes the
- * other way. When memory is short in the middle, the parents that were made are taken back. */
+ * Parents are created before their children and removed after them, so a reader never finds a name without its parent.
+ * If an allocation fails, the parents created so far are removed again. */
 #include "answer/db/snapshot.h"
 
 #include <stdlib.h>
@@ -74,7 +73,7 @@ static int node_new(struct answers *a, uint64_t hash, const struct dns_name *nam
 static int node_ensure(struct answers *a, struct world *w, const struct dns_name *apex, const struct dns_name *name,
                        uint8_t n_loose, const struct node_state *state, struct answer_node **out);
 
-/* The name one label up. */
+/* Finds or creates the node of the parent of `name`. */
 static int parent_ensure(struct answers *a, struct world *w, const struct dns_name *apex, const struct dns_name *name,
                          uint8_t n_loose, struct answer_node **out)
 {
@@ -188,7 +187,7 @@ bool world_has_static(const struct answers *a, const struct world *w, const stru
     return s.found;
 }
 
-/* ── worlds ── */
+/* ── snapshot replacement ── */
 
 struct hand_over {
     struct answers *answers;
@@ -234,10 +233,9 @@ void world_retire(struct answers *a, struct world *w)
     retire(&a->batch, &w->retired);
 }
 
-/* ── the SOA of negative answers ── */
+/* ── SOA for negative responses ── */
 
-/* Copies a name of the RDATA, its tail as a pointer if it is the apex or below it. Returns where the next name begins.
- */
+/* Appends a name from the SOA RDATA, replacing an apex suffix by space for a compression pointer. Returns `len`. */
 static size_t soa_put_name(struct world_domain *d, const uint8_t *name, size_t len)
 {
     struct world_soa *soa = &d->soa;
@@ -262,7 +260,7 @@ void world_soa_set(struct world_domain *d, const uint8_t *rdata, size_t len, uin
     size_t at = 0;
     for (int i = 0; i < 2; i++) {
         size_t name = dns_name_len(rdata + at, len - at);
-        must(name != 0); /* zone.c checked it */
+        must(name != 0); /* The zone file parser has validated the RDATA. */
         at += soa_put_name(d, rdata + at, name);
     }
     must(len - at == 20);
@@ -275,7 +273,7 @@ void world_soa_set(struct world_domain *d, const uint8_t *rdata, size_t len, uin
     wire_put16(soa->bytes + RR_LEN_AT, (uint16_t)(soa->len - RR_FIXED));
 }
 
-/* ── readers ── */
+/* ── domain lookup ── */
 
 static bool is_label_start(const uint8_t *name, size_t at)
 {

@@ -1,5 +1,5 @@
-/* What a worker can see: the world (domains, options and the table of names, replaced as a whole by a reload that
- * changes any name) and the few numbers beside it. Internal to engine/: publish writes it, answer reads it. */
+/* The data that workers read. A snapshot holds the domains, options and name table, and is replaced as a whole when a
+ * reload changes any name. Internal header: publish/ writes these structures and answer/ reads them. */
 #ifndef ANSWER_DB_SNAPSHOT_H
 #define ANSWER_DB_SNAPSHOT_H
 
@@ -15,42 +15,42 @@
 #define SOA_MAX      (RR_FIXED + 2 * DNS_NAME_MAX + 20)
 #define SOA_POINTERS 3
 
-/* The SOA record of negative answers (RFC 2308 section 3): ready but for the pointers to the apex in the question. */
+/* The wire-format SOA of negative responses (RFC 2308 section 3). Pointers to the apex are patched per response. */
 struct world_soa {
     uint16_t len;
-    uint16_t serial_at; /* a serial of ours is patched here; 0: the zone file's, as it is */
+    uint16_t serial_at; /* Offset at which the current serial is patched in, or 0 to keep the zone file's. */
     uint16_t n_pointers;
     uint16_t pointers_at[SOA_POINTERS];
     uint8_t bytes[SOA_MAX];
 };
 
 struct world_domain {
-    struct dns_name apex; /* folded exact */
-    bool is_reverse;      /* it has names of addresses */
+    struct dns_name apex; /* In lower case. */
+    bool is_reverse;      /* The domain is a reverse zone (in-addr.arpa or ip6.arpa). */
     struct world_soa soa;
-    struct elsewhere elsewhere; /* for services that nobody has heard of; without a cluster: there is none */
+    struct elsewhere elsewhere; /* Remote clusters to query for unknown services; may be empty. */
 };
 
 struct world {
     struct retired retired;
     struct table table;
-    uint32_t ttl_floor_s;                 /* at least 1 */
-    _Atomic bool is_ra_always, has_chaos; /* answer_limits; a reload that changes no name stores them in place */
-    const char *version, *server_id;      /* borrowed for ever */
-    struct regions *regions;              /* owned; NULL: there are none */
-    /* Of the names of addresses that are in none of the domains. Each is a zone of its own: the SOA has the name that
-     * is denied where a domain's has the apex. */
+    uint32_t ttl_floor_s;                 /* Minimum TTL of service records; at least 1. */
+    _Atomic bool is_ra_always, has_chaos; /* From answer_options; a reload may update them in place. */
+    const char *version, *server_id;      /* Not copied; must outlive the database. */
+    struct regions *regions;              /* Owned; NULL if no regions are configured. */
+    /* Supplies the SOA for PTR names outside all configured domains. Each such name is treated as a zone of its own, so
+     * the queried name takes the place of the apex. */
     struct world_domain reverse;
-    bool has_failover; /* some service has */
+    bool has_failover; /* At least one service has cross-cluster failover configured. */
     size_t n_domains, n_clusters;
-    /* behind them as many parts of theirs as other clusters have: only the apex is set */
+    /* n_domains local domains, followed by n_clusters remote cluster subdomains, of which only the apex is set. */
     struct world_domain domains[];
 };
 
-/* ── rotation positions ── */
+/* ── per-worker rotation positions ── */
 
-#define ROTATION_CHUNK  4096  /* names */
-#define ROTATION_CHUNKS 16384 /* 67 million names; a service has three in each domain */
+#define ROTATION_CHUNK  4096  /* Names per chunk of rotation positions. */
+#define ROTATION_CHUNKS 16384 /* Enough for 67 million names; a service has three in each domain. */
 
 typedef uint32_t rotation_position[BODY_POSITIONS];
 
@@ -59,65 +59,69 @@ struct answer_reader {
     struct answers *answers;
     struct answer_counters counters;
     struct rng rng;
-    /* grown by the control thread before a name with such an id is published */
+    /* Indexed by rotation id. The control thread allocates a chunk before it publishes an id in that chunk. */
     rotation_position *chunks[ROTATION_CHUNKS];
     struct want_ring wants;
-    bool has_news; /* control thread: wants were served since answers_take_news */
+    bool has_news; /* Build requests completed since answer_db_take_wakeup. Control thread only. */
 } __attribute__((aligned(64)));
 
 struct answers {
-    _Atomic(struct world *) world; /* NULL before the first publish_configure */
-    _Atomic uint64_t lease_lag_ms; /* clock_mono_ms less the lease clock */
-    _Atomic uint32_t serial;       /* of synthesised SOA records */
+    _Atomic(struct world *) world; /* NULL before the first publish_configure. */
+    _Atomic uint64_t lease_lag_ms; /* Subtract from clock_mono_ms to get the time on the lease clock. */
+    _Atomic uint32_t serial;       /* Serial number of synthesised SOA records. */
     _Atomic enum answers_view view;
-    uint64_t key;               /* of the table's hash, of rosters and addresses */
-    struct addresses addresses; /* of the attached instances */
+    uint64_t key;               /* Hash key of the name table, the id filters and the address index. */
+    struct addresses addresses; /* Instances by IP address, for reverse lookups. */
     struct grace grace;
-    struct retire_batch batch; /* control thread: what was replaced and no grace period has begun for yet */
+    struct retire_batch batch; /* Replaced data whose RCU grace period has not begun. Control thread only. */
     unsigned n_readers;
     struct answer_reader **readers;
     struct {
-        uint32_t *free; /* ids to use again; room for all that were ever given */
+        uint32_t *free; /* Stack of released ids, with capacity for every id ever allocated. */
         uint32_t n_free, cap, next;
         struct rng rng;
     } rotation;
 };
 
-/* Control thread. An id for a name's positions, random at start in every reader; ERR_NOMEM. */
+/* Allocate (or fail with ERR_NOMEM) and release the id of a name's rotation positions, which start at random values in
+ * every reader. Releasing id 0 does nothing. Control thread only. */
 int rotation_acquire(struct answers *a, uint32_t *id) MUST_CHECK;
-void rotation_release(struct answers *a, uint32_t id); /* 0 is allowed */
+void rotation_release(struct answers *a, uint32_t id);
 
-/* ── the world, control thread ── */
+/* ── snapshot updates (control thread only) ── */
 
 struct node_state {
-    struct answer_body *body; /* NULL: an empty non-terminal all the same; &body_cold */
+    struct answer_body *body; /* NULL for an empty non-terminal; &template_uncached if not built. */
     bool is_srv_only;
-    bool is_rotated; /* it has, or may get, sets of more than one record: takes a rotation id, given back when cold */
+    bool is_rotated; /* The name may have RRsets of several records, so it needs a rotation id while cached. */
 };
 
+/* Allocates an empty snapshot, whose domains the caller fills in. Returns 0 or ERR_NOMEM. */
 int world_new(size_t n_domains, size_t n_clusters, struct world **out) MUST_CHECK;
-/* Makes sure that `name` has a node under `apex`, with its empty non-terminals and a rotation id if it needs one;
- * `*node` is that node, or NULL if the caller has none yet: only then its state is set. ERR_NOMEM: nothing has changed.
- */
+/* Ensures that `name` has a node under `apex`, with its empty non-terminals and, if needed, a rotation id. `*node` is
+ * the caller's existing node, or NULL to receive one; `state` is applied only in the latter case. On ERR_NOMEM nothing
+ * has changed. */
 int world_acquire(struct answers *a, struct world *w, const struct dns_name *apex, const struct dns_name *name,
                   uint8_t n_loose, const struct node_state *state, struct answer_node **node) MUST_CHECK;
-/* Another answer for a node that was acquired. The caller retires the body that was replaced. */
+/* Replaces the state of an acquired node. The caller retires the old template. */
 void world_set(struct answers *a, struct answer_node *node, const struct node_state *state);
+/* Releases an acquired node, which remains as an empty non-terminal while it has children. */
 void world_unpublish(struct answers *a, struct world *w, struct answer_node *node);
-/* Positions of names that both worlds know go on in `next`. Cannot fail. */
+/* Moves the rotation positions of names that exist in both snapshots to `next`, so that rotation continues. */
 void world_hand_over(struct answers *a, struct world *old, struct world *next);
-/* Retires the world, its nodes and the bodies of static names (others are the publisher's). */
+/* Retires the snapshot, its nodes and the templates of static names. The publisher owns the other templates. */
 void world_retire(struct answers *a, struct world *w);
-/* True if a static name is spelt like this when folded loosely: with records, or (`or_empty`) only names below it. */
+/* Returns true if a static name matches, ignoring case and '_' versus '-'. `or_empty` includes empty non-terminals. */
 bool world_has_static(const struct answers *a, const struct world *w, const struct dns_name *loose, bool or_empty);
 
-/* The SOA of negative answers from the apex's own record. */
+/* Prepares the domain's SOA for negative responses from the RDATA of its apex SOA record. */
 void world_soa_set(struct world_domain *d, const uint8_t *rdata, size_t len, uint32_t ttl_s, bool is_serial_ours);
 
-/* ── readers ── */
+/* ── lookups (safe for workers) ── */
 
-/* The domain that the name (folded exact) is in; NULL: none, or another cluster has it. */
+/* Returns the local domain of a lower-case name, or NULL if the name is out of zone or in a remote cluster. */
 const struct world_domain *world_domain_of(const struct world *w, const uint8_t *exact, size_t len);
-bool world_is_of_cluster(const struct world *w, const uint8_t *exact, size_t len); /* another one has it */
+/* Returns true if the lower-case name lies in the subdomain of a remote cluster. */
+bool world_is_of_cluster(const struct world *w, const uint8_t *exact, size_t len);
 
 #endif

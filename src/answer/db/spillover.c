@@ -1,9 +1,8 @@
-/* The plan is made in load: amounts of questions, in units of expected weight, that flow from each region to each. Then
- * each region's flows become slots.
+/* The plan is first computed as flows of load between regions, in units of expected weight. Each region's flows are
+ * then converted to slots.
  *
- * Weights are scaled so that the greater sum has SCALE_BITS bits: every product below fits 64 bits, and small worlds
- * get fractions. What can go wrong is rounding alone: amounts are rounded down, and what is missing then is found again
- * when the slots are dealt. */
+ * Weights are scaled so that the total expected weight has SCALE_BITS bits. Every product then fits in 64 bits, and
+ * small weights gain fractional precision. Amounts are rounded down; assign_slots distributes the remainder. */
 #include "answer/db/spillover.h"
 
 #include <stdbool.h>
@@ -16,11 +15,11 @@
 struct spillover_plan {
     size_t n;
     uint64_t expected[SPILL_REGIONS_MAX], healthy[SPILL_REGIONS_MAX];
-    uint64_t room[SPILL_REGIONS_MAX];  /* load up to 100 / threshold of normal */
-    uint64_t limit[SPILL_REGIONS_MAX]; /* load that the header promises, in slots times weight */
+    uint64_t room[SPILL_REGIONS_MAX];  /* Load that each region accepts: 100 / threshold times normal. */
+    uint64_t limit[SPILL_REGIONS_MAX]; /* The load bound documented in spillover.h, in slots times weight. */
     uint64_t load[SPILL_REGIONS_MAX];
-    uint64_t rest[SPILL_REGIONS_MAX];                     /* of expected: goes nowhere yet */
-    uint32_t flow[SPILL_REGIONS_MAX * SPILL_REGIONS_MAX]; /* n * n are in use */
+    uint64_t rest[SPILL_REGIONS_MAX]; /* Load from each region's clients that is not assigned yet. */
+    uint32_t flow[SPILL_REGIONS_MAX * SPILL_REGIONS_MAX]; /* Load by [from * n + to]. */
 };
 
 static void add_flow(struct spillover_plan *p, size_t from, size_t to, uint64_t amount)
@@ -30,7 +29,7 @@ static void add_flow(struct spillover_plan *p, size_t from, size_t to, uint64_t 
     p->rest[from] -= amount;
 }
 
-/* ── amounts ── */
+/* ── load distribution ── */
 
 static uint64_t least(uint64_t a, uint64_t b)
 {
@@ -47,14 +46,14 @@ static uint64_t expected_of(const struct spill_region *r)
     return most(r->expected, r->healthy);
 }
 
-/* Nobody who is there is scaled to nothing. */
+/* Scales a weight by 2^shift. A nonzero weight never becomes 0. */
 static uint64_t scaled(uint64_t weight, int shift)
 {
     uint64_t out = shift >= 0 ? weight << shift : weight >> -shift;
     return out == 0 && weight > 0 ? 1 : out;
 }
 
-/* False: nothing is served. */
+/* Scales the weights and computes the load limits. Returns false if no region has healthy instances. */
 static bool plan_init(struct spillover_plan *p, const struct spill_region *regions, size_t n, unsigned threshold)
 {
     uint64_t all = 0, all_expected = 0, all_healthy = 0, largest = 0;
@@ -77,8 +76,8 @@ static bool plan_init(struct spillover_plan *p, const struct spill_region *regio
     return all_healthy > 0;
 }
 
-/* Each region offers its rest to its `turn`-th near one. Where more is offered than there is room all get the same part
- * of it. */
+/* Offers each region's unassigned load to entry `rank` of its fallback list. A region that is offered more than its
+ * spare capacity accepts the same fraction of every offer. */
 static void fill_near(struct spillover_plan *p, const struct spill_region *regions, size_t turn)
 {
     uint64_t offered[SPILL_REGIONS_MAX] = {0}, room[SPILL_REGIONS_MAX];
@@ -95,9 +94,9 @@ static void fill_near(struct spillover_plan *p, const struct spill_region *regio
     }
 }
 
-/* How much each region takes of `rest` when the least loaded ones are filled up to one level: level * healthy - load,
- * with level = (rest + their loads) / their healthy weight. Who stands above it takes nothing, which lowers it for the
- * others. */
+/* Distributes the load `rest` by raising the least loaded regions to a common level. Each takes level * healthy - load,
+ * where level = (rest + their total load) / their total healthy weight. Regions above the level take nothing and are
+ * excluded, which lowers the level for the others. */
 static void water_fill(const struct spillover_plan *p, uint64_t rest, uint64_t takes[SPILL_REGIONS_MAX])
 {
     bool is_out[SPILL_REGIONS_MAX] = {false}, is_settled = false;
@@ -134,10 +133,10 @@ static void fill_all(struct spillover_plan *p)
             add_flow(p, from, to, rests[from] * takes[to] / rest);
 }
 
-/* ── slots ── */
+/* ── rounding to slots ── */
 
-/* Who gets a slot that rounding has left over: of those below their limit the one that lacks most of a slot. There may
- * be none, when all that this region spills to is small against a slot of it: then whoever is loaded least with it. */
+/* Chooses the region for a slot left over by rounding: the one with the largest remainder that stays within its load
+ * limit. If all targets are too small for another slot, chooses the region that would be least loaded with it. */
 static size_t next_slot(const struct spillover_plan *p, size_t from, const uint8_t *row, const uint64_t *load)
 {
     const uint32_t *flow = &p->flow[from * p->n];
@@ -160,7 +159,7 @@ static size_t next_slot(const struct spillover_plan *p, size_t from, const uint8
 
 static void deal_slots(const struct spillover_plan *p, uint8_t *shares)
 {
-    uint64_t load[SPILL_REGIONS_MAX] = {0}; /* in slots times weight */
+    uint64_t load[SPILL_REGIONS_MAX] = {0}; /* Load assigned to each region, in slots times weight. */
     unsigned left[SPILL_REGIONS_MAX];
     for (size_t from = 0; from < p->n; from++) {
         left[from] = SPILL_WHOLE;
@@ -180,9 +179,9 @@ static void deal_slots(const struct spillover_plan *p, uint8_t *shares)
     }
 }
 
-/* ── regions where nothing is expected ── */
+/* ── regions without expected weight ── */
 
-/* All slots by healthy weight over the near regions, or over all. False: nothing is served in them. */
+/* Divides all slots by healthy weight among the fallback regions, or all regions. False if that weight is 0. */
 static bool spread(const struct spillover_plan *p, const struct spill_region *r, bool is_near, uint8_t *row)
 {
     size_t n = is_near ? r->n_near : p->n;
@@ -222,7 +221,7 @@ void spill_plan(const struct spill_region *regions, size_t n, unsigned threshold
             (void)spread(&p, &regions[i], false, &shares[i * n]);
 }
 
-/* ── memory ── */
+/* ── baseline weight ── */
 
 void spill_saw(struct spill_memory *m, uint64_t present, uint64_t now_ms)
 {

@@ -1,66 +1,67 @@
-/* Who answers the clients of a region when too few instances there are well: the plan of spilling over. Pure, integers
- * only, so that all nodes of a cluster that see the same registry make the same plan.
+/* Plans regional spillover: which regions serve a region's clients when too few local instances are healthy. The
+ * calculation is pure and uses only integers, so cluster nodes with the same registry compute the same plan.
  *
- * Clients are taken to ask in proportion to the weight that is expected in their region. While at least `threshold`
- * percent of it are served all of them stay at home. Below that what is left at home is loaded by 100/threshold of
- * normal and no more: so the share that stays falls to 0 with what is served, without a step. What spills goes to near
- * regions up to the same load, and the rest to all, the least loaded first.
+ * A region's query volume is assumed to be proportional to its expected weight. While at least `threshold` percent of
+ * that weight is healthy, all queries stay local. Below that, the remaining local instances take at most 100/threshold
+ * times their normal load, so the local share falls smoothly to 0. The excess goes to the fallback regions up to the
+ * same load, and the remainder to all regions, least loaded first.
  *
- * So no region's load per served weight exceeds
+ * As a result, no region's load per unit of healthy weight exceeds
  *
- *     max(100 / threshold, all expected weight / all served weight)
+ *     max(100 / threshold, total expected weight / total healthy weight)
  *
- * of normal: home and near regions are filled to the first at most, and the rest raises the lowest level, which passes
- * the first only when all regions stand at it, and then it is the second. Shares are told in slots, and rounding them
- * adds at most a slot of the largest region for each of the others, borne by all that is served. (Beyond 2^28 of weight
- * in all, regions that are a 2^-28th of it are rounded as well.) */
+ * times normal. Local and fallback regions are filled at most to the first term. The remainder raises the lowest load
+ * level, which exceeds the first term only once all regions have reached it, and then equals the second. Shares are
+ * rounded to slots, which adds at most one slot of the largest region for each other region, spread over all healthy
+ * weight. (Above a total weight of 2^28, weights are also rounded to about 2^-28 of the total.) */
 #ifndef ANSWER_DB_SPILLOVER_H
 #define ANSWER_DB_SPILLOVER_H
 
 #include <stddef.h>
 #include <stdint.h>
 
-#define SPILL_WHOLE       64 /* slots: all questions of a region's clients */
+#define SPILL_WHOLE       64 /* A region's queries are divided into this many equal slots. */
 #define SPILL_REGIONS_MAX 64
 
 struct spill_region {
-    uint64_t expected;   /* summed weight that should be served; at least `healthy` is assumed */
-    uint64_t healthy;    /* summed weight that is served */
-    const uint8_t *near; /* numbers of regions to spill to, the nearest first */
+    uint64_t expected;   /* Total instance weight that the region should have; treated as at least `healthy`. */
+    uint64_t healthy;    /* Total weight of the region's healthy instances. */
+    const uint8_t *near; /* Zero-based indexes of the fallback regions, in order of preference. */
     size_t n_near;
 };
 
-/* Fills shares[from * n + to]: how many of SPILL_WHOLE questions by clients of `from` are answered with instances of
- * `to`. Each row has SPILL_WHOLE in all. `threshold`: 1 to 100. The order of regions matters to rounding: it must be
- * the same everywhere.
+/* Sets shares[from * n + to] to the number of queries, out of SPILLOVER_SLOTS from clients in region `from`, that are
+ * answered with instances in region `to`. `threshold` is 1 to 100 percent. Rounding depends on the order of the
+ * regions, which must therefore be the same on all nodes.
  *
- * Nobody knows how much the clients of a region ask where nothing is expected. They are spread by served weight over
- * their near regions, or over all if nothing is served there, and not counted. While nothing is served at all everybody
- * stays at home. */
+ * The query volume of a region without expected weight is unknown and does not count as load. It is spread by healthy
+ * weight over the fallback regions, or over all regions if those have none. If no region has healthy instances, all
+ * queries stay local. */
 void spill_plan(const struct spill_region *regions, size_t n, unsigned threshold, uint8_t *shares);
 
+/* Converts a share in slots to a rounded percentage. */
 static inline unsigned spill_percent(uint8_t slots)
 {
     return (slots * 100U + SPILL_WHOLE / 2) / SPILL_WHOLE;
 }
 
-/* How much is normal in one region: the largest weight that was there for SPILL_STEADY_MS at a stretch in the last
- * SPILL_MEMORY_MS. An instance whose lease has ended is no longer in the registry, and yet its clients still ask; but
- * one that was started anew under another id is there twice for a while. While nobody is left, nor for SPILL_MEMORY_MS
- * after that, nothing is forgotten. All 0: nothing is known. */
+/* Tracks a region's normal weight: the largest weight that lasted for SPILLOVER_STEADY_MS within the last
+ * SPILLOVER_MEMORY_MS. The registry alone is misleading: an expired instance is gone although its clients remain, and
+ * one restarted under a new id briefly counts twice. The baseline does not decay while the region is empty, nor for
+ * SPILLOVER_MEMORY_MS afterwards. Initialise to zero. */
 struct spill_memory {
-    uint64_t normal, normal_ms; /* the weight, and when it was there; 0: not known yet */
-    uint64_t present, seen_ms;  /* as spill_saw was told last */
-    uint64_t least, since_ms;   /* of what was there since then */
+    uint64_t normal, normal_ms; /* The baseline weight (0 if not known yet) and when it was last confirmed. */
+    uint64_t present, seen_ms;  /* Weight and time passed to the latest spillover_observe. */
+    uint64_t least, since_ms;   /* Lowest weight observed since since_ms. */
 };
 #define SPILL_STEADY_MS (5 * 60 * 1000)
 #define SPILL_MEMORY_MS (60 * 60 * 1000)
 
-/* Weight that is there from now on, whether it is served or not. */
+/* Records the region's current registered weight, healthy or not. */
 void spill_saw(struct spill_memory *m, uint64_t present, uint64_t now_ms);
-/* Some of it is taken away for good. */
+/* Lowers the baseline by weight that was removed on purpose, as by a deregistration. */
 void spill_taken(struct spill_memory *m, uint64_t weight);
-/* `now->expected` has what is there. */
+/* Returns the weight to plan with: the baseline, or the registered weight in `now->expected` if there is none. */
 uint64_t spill_expected(const struct spill_memory *m, const struct spill_region *now);
 
 #endif

@@ -1,11 +1,9 @@
-/* The table of published names. A lookup hashes to a shard, walks its slots from the hash's place and compares sixteen
- * bits before it touches a node; nearly always the first node it touches is the one.
+/* A lookup selects a shard, probes its slots linearly and compares a 16-bit fingerprint before it dereferences a node,
+ * so the first node that it reads is nearly always the right one.
  *
- * The writer never moves what readers may be walking: a new node goes into an empty slot or a tombstone, a removed one
- * leaves a tombstone, and when a shard gets too full a copy without tombstones replaces it, the old one being retired.
- * A reader that meets a slot in the middle of a change sees the old or the new word.
- *
- * Growing needs memory; when there is none the insert fails and nothing has changed. */
+ * The writer never moves entries that readers may be probing. Insertion fills an empty slot or a tombstone, and removal
+ * leaves a tombstone. An overfull shard is replaced by a copy without tombstones and retired. A concurrent reader sees
+ * either the old or the new value of a slot. */
 #include "answer/db/table.h"
 
 #include <stdlib.h>
@@ -17,7 +15,7 @@
 #define SLOT_TOMBSTONE UINT64_C(1)
 #define POINTER_MASK   ((UINT64_C(1) << 48) - 1)
 #define SLOTS_MIN      16
-#define GROW_AHEAD     16 /* slots: growing reads the hash of each node, and nodes are anywhere */
+#define GROW_AHEAD     16 /* Prefetch distance in slots when rehashing, which reads every node's hash. */
 
 static const struct table_shard *shard_of(const struct table *t, uint64_t hash)
 {
@@ -26,7 +24,7 @@ static const struct table_shard *shard_of(const struct table *t, uint64_t hash)
 
 static uint64_t fingerprint(uint64_t hash)
 {
-    return hash << 16 & ~POINTER_MASK; /* bits 32..47 of the hash */
+    return hash << 16 & ~POINTER_MASK; /* The fingerprint is bits 32..47 of the hash. */
 }
 
 static struct answer_node *slot_node(uint64_t slot)
@@ -41,7 +39,7 @@ static uint64_t load64(const uint8_t *p)
     return v;
 }
 
-/* memcmp for a dozen bytes, without the call: the first eight, the last eight, and those between them if there are. */
+/* Compares short byte strings inline, avoiding a memcmp call: the first 8 bytes, the last 8, then any in between. */
 static inline bool is_same(const uint8_t *a, const uint8_t *b, size_t len)
 {
     if (len < sizeof(uint64_t)) {
@@ -74,9 +72,9 @@ void table_prefetch_slots(const struct table *t, uint64_t hash)
         __builtin_prefetch(&s->slots[(uint32_t)hash & s->mask]);
 }
 
-/* The nodes that a hash may mean, one after the other: those behind slots with its fingerprint. */
+/* Iterates over the candidate nodes for a hash: those whose slots have its fingerprint. */
 struct table_cursor {
-    const struct table_slots *slots; /* NULL: the shard is empty */
+    const struct table_slots *slots; /* NULL if the shard is empty. */
     uint64_t fingerprint;
     uint32_t at;
 };
@@ -87,7 +85,7 @@ static inline struct table_cursor probe_begin(const struct table *t, uint64_t ha
     return (struct table_cursor){.slots = s, .fingerprint = fingerprint(hash), .at = (uint32_t)hash};
 }
 
-/* NULL: there is none any more. */
+/* Returns the next candidate node, or NULL at the end of the probe sequence. */
 static inline struct answer_node *probe_next(struct table_cursor *p)
 {
     const struct table_slots *s = p->slots;
@@ -108,7 +106,7 @@ const struct answer_node *table_guess(const struct table *t, uint64_t hash)
     const struct answer_node *n = probe_next(&p);
     if (n != NULL) {
         __builtin_prefetch(n);
-        __builtin_prefetch((const uint8_t *)n + 64); /* the name */
+        __builtin_prefetch((const uint8_t *)n + 64); /* The name extends into the second cache line. */
     }
     return n;
 }
@@ -173,7 +171,7 @@ struct answer_node *table_get(const struct table *t, uint64_t hash, const struct
     return g.found;
 }
 
-/* The caller knows that there is an empty slot or a tombstone. */
+/* Stores the node in a free slot, which must exist. Returns true if the slot was empty rather than a tombstone. */
 static bool slots_put(struct table_slots *s, struct answer_node *n)
 {
     uint32_t i = (uint32_t)n->hash & s->mask;
@@ -189,7 +187,7 @@ static bool slots_put(struct table_slots *s, struct answer_node *n)
 static struct table_slots *slots_new(uint32_t n_live)
 {
     uint32_t cap = SLOTS_MIN;
-    while (cap < 4 * (uint64_t)n_live) /* at most half full after growing */
+    while (cap < 4 * (uint64_t)n_live) /* Leave the resized shard at most a quarter full. */
         cap *= 2;
     struct table_slots *s = calloc(1, sizeof(*s) + cap * sizeof(s->slots[0]));
     if (s != NULL)

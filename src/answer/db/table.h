@@ -1,12 +1,12 @@
-/* The table of published names: open addressing over 8-byte slots, read without locks.
+/* The hash table of published names: open addressing over 8-byte slots, read without locks.
  *
  *     hash ─► shard (6 bits) ─► slots: [ fingerprint 16 | pointer 48 ] [..] [..]   linear probing, load at most 0.6
- *                                          └─► node ─► body
+ *                                          └─► node ─► template
  *
- * One writer (the control thread). Insert, replace and delete are one release store each; a shard that grows is copied
- * and swapped. Two kinds of names stand in it: static ones compare exactly (case only), dynamic ones compare their part
- * below the domain loosely ('_' as '-') and the domain exactly: that is `n_loose`. The hash is of the loosely folded
- * whole name, so both kinds are found by one lookup. */
+ * Only the control thread writes. An insert, replacement or removal is one release store; a growing shard is copied and
+ * swapped. Lookups take the name in two forms: `exact` is in lower case, and `loose` also has '-' for '_'. The first
+ * n_loose bytes of a node's name (the labels below the domain; none for static names) are compared loosely and the rest
+ * exactly. The hash covers the loose form, so one lookup finds both static and service names. */
 #ifndef ANSWER_DB_TABLE_H
 #define ANSWER_DB_TABLE_H
 
@@ -25,19 +25,19 @@
 
 struct answer_node {
     struct retired retired;
-    _Atomic(struct answer_body *) body; /* NULL: an empty non-terminal, there only for the names below it; &body_cold */
-    _Atomic(struct roster *) roster;    /* of a service: its ids, which need no nodes; NULL: none */
+    _Atomic(struct answer_body *) body; /* NULL for an empty non-terminal; &template_uncached if not built. */
+    _Atomic(struct roster *) roster;    /* For a service name, its instance ids; otherwise NULL. */
     uint64_t hash;
-    _Atomic uint32_t rotation;  /* of answer_reader's positions; 0: none */
-    uint32_t refs;              /* control thread: its owner, and each node right below it */
-    struct answer_node *parent; /* control thread; NULL for an apex */
-    bool is_owned;              /* control thread: published for itself, not only for names below */
-    _Atomic bool is_srv_only;   /* an alias: the body is another name's, of which only SRV counts */
+    _Atomic uint32_t rotation;  /* Index of the name's rotation positions in each reader, or 0 if none. */
+    uint32_t refs;              /* Number of child nodes. Control thread only. */
+    struct answer_node *parent; /* NULL for a zone apex. Control thread only. */
+    bool is_owned;              /* Explicitly published, not just an ancestor of other names. Control thread only. */
+    _Atomic bool is_srv_only;   /* An alias that serves only the SRV records of another name's template. */
     uint8_t n_loose, len;
     uint8_t name[];
 };
 
-/* Readers: what is published of the name now. */
+/* Returns the node's current template. Workers may call this. */
 static inline const struct answer_body *node_body(const struct answer_node *n)
 {
     return atomic_load_explicit(&n->body, memory_order_acquire);
@@ -50,8 +50,8 @@ struct table_slots {
 };
 
 struct table_shard {
-    _Atomic(struct table_slots *) slots; /* NULL until the first insert */
-    uint32_t n_live, n_used;             /* control thread; used counts tombstones, too */
+    _Atomic(struct table_slots *) slots; /* NULL until the first insert. */
+    uint32_t n_live, n_used;             /* n_used includes tombstones. Control thread only. */
 };
 
 struct table {
@@ -59,35 +59,38 @@ struct table {
     size_t n;
 };
 
+/* Initialises an empty table without allocating. */
 void table_init(struct table *t);
 
-/* Readers. A lookup in steps, none of which waits for memory that the one before it asked for: table_prefetch_slots
- * asks for the slots of the hash; table_guess looks at them and asks for the node that they most likely lead to, NULL:
- * there is no such name; table_is_guess says if it is the one. If not, table_find knows. */
+/* A worker's lookup, split into steps to hide memory latency. table_prefetch_slots prefetches the slots for a hash.
+ * table_guess prefetches and returns the most likely node, or NULL if the name is absent. table_guess_matches verifies
+ * that node; if it returns false, use table_find. */
 void table_prefetch_slots(const struct table *t, uint64_t hash);
 const struct answer_node *table_guess(const struct table *t, uint64_t hash);
 bool table_is_guess(const struct answer_node *n, const uint8_t *loose, const uint8_t *exact, size_t len);
 
-/* Readers: the node of a name, given folded in both ways; NULL if there is none. Where a static empty non-terminal and
- * a dynamic name are spelt alike, the one with data is found. */
+/* Returns the node of a name, or NULL. If both a static empty non-terminal and a service name match, the node with a
+ * template is preferred. Workers may call this. */
 const struct answer_node *table_find(const struct table *t, uint64_t hash, const uint8_t *loose, const uint8_t *exact,
                                      size_t len);
 
-/* Readers: the ids of a service by its name; NULL if the name is no service's, or it has none. */
+/* Returns the id filter of a service name, or NULL if it is no service or has no instances. Workers may call this. */
 const struct roster *table_roster(const struct table *t, uint64_t hash, const uint8_t *loose, const uint8_t *exact,
                                   size_t len);
 
-/* Control thread. The node with this very name and kind. */
+/* Returns the node with exactly this name and n_loose, or NULL. Control thread only. */
 struct answer_node *table_get(const struct table *t, uint64_t hash, const struct dns_name *name, uint8_t n_loose);
-/* Room for as many names as in another one, before any name. ERR_NOMEM: some of it is there. */
+/* Sizes an empty table for as many names as `like` has. On ERR_NOMEM some shards may already be allocated. */
 int table_reserve(struct table *t, const struct table *like) MUST_CHECK;
-int table_insert(struct table *t, struct answer_node *n, struct retire_batch *batch) MUST_CHECK; /* ERR_NOMEM */
-void table_remove(struct table *t, struct answer_node *n); /* must be in it; the caller retires it */
+/* Inserts a node. If a shard grows, its old slots go to `batch`. On ERR_NOMEM the table is unchanged. */
+int table_insert(struct table *t, struct answer_node *n, struct retire_batch *batch) MUST_CHECK;
+/* Removes a node, which must be in the table. The caller retires the node. */
+void table_remove(struct table *t, struct answer_node *n);
 /* Calls `each` for every node with this hash. */
 void table_each_hash(const struct table *t, uint64_t hash, void (*each)(void *arg, struct answer_node *n), void *arg);
 /* Calls `each` for every node. */
 void table_each(const struct table *t, void (*each)(void *arg, struct answer_node *n), void *arg);
-/* Retires every node and its slots; `each` sees each node before. */
+/* Retires all nodes and slot arrays to `batch`, calling `each` on every node first. */
 void table_clear(struct table *t, struct retire_batch *batch, void (*each)(void *arg, struct answer_node *n),
                  void *arg);
 

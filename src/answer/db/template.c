@@ -1,7 +1,7 @@
-/* Builds a body from its source: one pass plans the groups and their schedules and adds up the bytes, one allocation,
- * one pass fills it in. Sizes of 5,000 records are a few hundred kilobytes, so nothing here is more than linear.
+/* Builds a template in two passes. The first plans the groups and their schedules and computes the size; the second
+ * fills a single allocation. A template of 5,000 records takes a few hundred kilobytes, so all work is linear.
  *
- * Memory can be short at any point; then nothing is left behind and the caller goes on serving the old body. */
+ * If an allocation fails, nothing is leaked and the caller keeps serving the old template. */
 #include "answer/db/template.h"
 
 #include <stdlib.h>
@@ -15,16 +15,16 @@
 struct answer_body body_cold;
 
 struct group_plan {
-    size_t first, n;            /* records of the source */
-    size_t ring_len, extra_len; /* of one round */
-    bool has_extra_at;          /* they differ in length */
+    size_t first, n;            /* The group's slice of the source's records. */
+    size_t ring_len, extra_len; /* Bytes in one copy of the records, and of their additional records. */
+    bool has_extra_at;          /* The additional records vary in length, so they need an offset table. */
     struct schedule schedule;
 };
 
 struct set_plan {
     const struct body_set_source *source;
     size_t first_group, n_groups;
-    size_t rr_len; /* 0: they differ */
+    size_t rr_len; /* Length of each record in bytes, or 0 if the lengths differ. */
 };
 
 struct body_plan {
@@ -35,7 +35,7 @@ struct body_plan {
     size_t n_sets;
 };
 
-/* Cuts the one allocation: other bodies, groups and 32-bit tables first, then 16-bit ones, then bytes. */
+/* Write positions in the parts of the allocation: variants, groups, 32-bit tables, 16-bit tables, then bytes. */
 struct body_cut {
     uint8_t *base;
     struct body_other *others;
@@ -59,7 +59,7 @@ static int plan_group(struct body_plan *p, size_t first, size_t n, bool is_fixed
         g->ring_len += RR_FIXED + rr->rdata_len;
         g->extra_len += rr->extra_len;
         g->has_extra_at |= rr->extra_len != p->source->rrs[first].extra_len;
-        weights[i] = is_fixed ? 1 : rr->weight; /* a fixed order needs no schedule */
+        weights[i] = is_fixed ? 1 : rr->weight; /* Equal weights avoid a schedule, which a fixed order ignores. */
     }
     int rc = schedule_init(&g->schedule, weights, (uint32_t)n);
     if (rc == 0)
@@ -133,7 +133,7 @@ static uint8_t *put_rr(uint8_t *at, const struct body_set_source *set, const str
     return at + RR_FIXED + rr->rdata_len;
 }
 
-/* A table of 2n + 1 offsets, or NULL if none is needed. */
+/* Reserves a table of 2n + 1 offsets. Returns NULL if is_needed is false. */
 static uint32_t *cut_offsets(struct body_cut *cut, bool is_needed, size_t n)
 {
     if (!is_needed)
@@ -143,7 +143,7 @@ static uint32_t *cut_offsets(struct body_cut *cut, bool is_needed, size_t n)
     return at;
 }
 
-/* The second round, behind the first, which begins at `ring`. */
+/* Appends a second copy of the records that start at `ring`, and extends their offset table `at`, if any. */
 static void double_ring(struct body_cut *cut, const uint8_t *ring, uint32_t *at, size_t n)
 {
     size_t len = (size_t)(cut->bytes - ring);
@@ -211,8 +211,8 @@ static uint8_t set_position(uint16_t type)
     return type == DNS_A ? 0 : type == DNS_AAAA ? 1 : 2;
 }
 
-/* Equal weights, or an answer that holds everybody: only who comes first matters, and a stretch of the ring does. SRV
- * is such an answer always; by lot, its clients draw again (RFC 2782). */
+/* Returns true if records must be selected individually. Rotation with equal weights or with all records only varies
+ * the first record, so a contiguous copy suffices. So it does for SRV, whose clients apply the weights (RFC 2782). */
 static bool is_picked(const struct body_set *set, const struct body_group *first)
 {
     if (set->n == 1 || set->n_answers > BODY_PICKED_MAX || set->n_groups > 1 || set->type == DNS_SRV)

@@ -1,18 +1,19 @@
-/* One published answer: everything that is known of a name, in wire form, in a single allocation. Immutable but for the
- * bound of its TTLs, which stands here and not in the node, so that a TTL belongs to the records that it is given with.
+/* A response template holds all records of one name, in wire format, in a single allocation. The records are immutable.
+ * The expiry bound that caps their TTLs is updated in place; it is stored here rather than in the node so that it
+ * always matches the records.
  *
- *     body ──► sets by type
- *               set ──► groups (SRV: by priority, lowest first; others: one)
- *                        group: records  a b c a b c      a doubled ring: any rotation is one memcpy
- *                               at       0 . . . . . end  where each begins (absent while all have one length)
- *                               extra    the additional records of each, doubled likewise
- *                               slots    c a c b c ...    who comes first, if weights differ
+ *     template ──► RRsets by type
+ *                   RRset ──► groups (SRV: one per priority, lowest first; other types: one)
+ *                              group: ring   a b c a b c    the records twice, so any rotation is one memcpy
+ *                                     at     0 . . . . end  record offsets (absent if all have the same length)
+ *                                     extra                 each record's additional records, also twice
+ *                                     slots  c a c b c ...  the record to put first, if weights differ
  *
- * What leads to the bytes (head, sets, groups) lies together at the front, and places are 32-bit offsets into the body:
- * few cache lines are touched, and they are known as soon as the body is.
+ * The header, RRsets and groups are contiguous at the front and refer to the rest by 32-bit offsets. A query thus
+ * touches few cache lines, and they can be prefetched from the template's address alone.
  *
- * A record is stored with the owner 0xC00C (the question's name) and the set's TTL; both are patched in the packet when
- * they have to be others. Additional records are stored with a placeholder for the pointer to the target's name. */
+ * Records are stored with the owner 0xC00C (a pointer to the QNAME) and the RRset's TTL; both are patched in the packet
+ * when necessary. Additional records have a placeholder for the pointer to their target name. */
 #ifndef ANSWER_DB_TEMPLATE_H
 #define ANSWER_DB_TEMPLATE_H
 
@@ -27,84 +28,86 @@
 #include "base/rcu_retire.h"
 #include "registry/registry.h"
 
-#define BODY_OWNER 0xC00C /* a pointer to offset 12 */
-#define RR_FIXED   12     /* pointer, type, class, TTL, RDLENGTH */
+#define BODY_OWNER 0xC00C /* Compression pointer to the QNAME at offset 12. */
+#define RR_FIXED   12     /* Record header size: owner pointer, type, class, TTL and RDLENGTH. */
 #define RR_TTL_AT  6
 #define RR_LEN_AT  10
 
-/* Offsets count from the start of the body. */
+/* Records of equal priority, which rotate together. Offsets are relative to the start of the template. */
 struct body_group {
-    uint32_t n;       /* records */
-    uint32_t n_slots; /* 0: all weights are equal */
-    uint32_t slots;   /* uint16_t each */
+    uint32_t n;       /* Number of records. */
+    uint32_t n_slots; /* Length of the weighted rotation schedule, or 0 if all weights are equal. */
+    uint32_t slots;   /* Offset of the schedule, an array of uint16_t record indexes. */
     uint32_t ring;
-    uint32_t at;        /* 2n + 1 offsets (uint32_t) into ring; 0 while set->rr_len holds */
-    uint32_t extra;     /* 0: no additional records */
-    uint32_t extra_at;  /* 2n + 1 offsets (uint32_t) into extra; 0 while extra_len holds */
-    uint32_t extra_len; /* of every record's additional records; 0: they differ */
+    uint32_t at;        /* Offset of 2n + 1 uint32_t record positions in `ring`, or 0 if all lengths are equal. */
+    uint32_t extra;     /* Offset of the additional records, or 0 if there are none. */
+    uint32_t extra_at;  /* Offset of 2n + 1 uint32_t positions in `extra`, or 0 if extra_len is set. */
+    uint32_t extra_len; /* Bytes of additional records per answer record, or 0 if this varies. */
 };
 
-/* How an answer is taken from a set, known when it is built. */
+/* How an RRset's records are copied into a response. Determined when the template is built. */
 enum body_shape {
-    BODY_RUN,    /* a stretch of the only ring, whose records have one length */
-    BODY_RUNS,   /* stretches of each group's ring, or of records that differ */
-    BODY_PICKED, /* records one by one: which of them are in the answer depends on weights or on the lot */
+    BODY_RUN,    /* One contiguous copy: a single group with records of equal length. */
+    BODY_RUNS,   /* One copy per group: several groups, or records of varying length. */
+    BODY_PICKED, /* Records are selected individually, by weight or at random. */
 };
 
 struct body_set {
     uint16_t type;
-    uint8_t order;         /* enum answer_order */
-    uint8_t shape;         /* enum body_shape */
-    uint8_t target_at;     /* where in a record the name begins that its additional records belong to */
-    uint16_t rr_len;       /* of every record; 0: they differ */
-    uint16_t serial_at;    /* SOA of ours: where in the record the serial stands; 0: none */
-    uint16_t n_groups;     /* at least 1 */
-    uint8_t position;      /* which of the name's rotation positions is this set's */
-    uint32_t n, n_answers; /* records; records in an answer */
-    uint32_t wrap;         /* rotation positions run below this: a multiple of the first group's period */
+    uint8_t order;         /* An enum answer_order. */
+    uint8_t shape;         /* An enum template_shape. */
+    uint8_t target_at;     /* Offset of the target name (SRV, MX, NS) within a record, or 0 if none. */
+    uint16_t rr_len;       /* Length of each record in bytes, or 0 if the lengths differ. */
+    uint16_t serial_at;    /* For a synthesised SOA, the offset of the serial in the record; otherwise 0. */
+    uint16_t n_groups;     /* Number of priority groups; at least 1. */
+    uint8_t position;      /* Index of this RRset's counter among the name's rotation positions. */
+    uint32_t n, n_answers; /* Number of records in the RRset, and in one response. */
+    uint32_t wrap;         /* The rotation position wraps at this multiple of the first group's cycle length. */
     uint32_t ttl_s;
-    uint32_t groups; /* offset */
+    uint32_t groups; /* Offset of the group array in the template. */
 };
 
-/* What is answered in place of a body. A name's own has one for each region whose clients ask (answer/db/regions.h), by
- * its number: 0 is the body itself. If some of them are answered with instances elsewhere (answer/db/spillover.h) it
- * has nothing but those that they are spread over. */
+/* A link to a template that is used instead of this one. A name's main template has one link per client region, indexed
+ * by region number (answer/db/regions.h); region 0 uses the main template. During spillover (answer/db/spillover.h) a
+ * region's template has no records, only links of which each query picks one at random. */
 struct body_other {
-    struct answer_body *body; /* NULL: not built, because no client of that region asks */
-    uint32_t rotation;        /* by region: of answer_reader's positions, those of its clients */
-    bool is_spread;           /* by region: its clients are spread over the body's others */
-    _Atomic bool is_used;     /* by region: as in the body */
-    uint8_t until;            /* by lot: the slots below this one lead here */
+    struct answer_body *body; /* NULL if not built because no client in that region queries the name. */
+    uint32_t rotation;        /* Region link: rotation id for the region's clients. */
+    bool is_spread;           /* Region link: the linked template only holds spillover links to pick from. */
+    _Atomic bool is_used;     /* Region link: a client in the region has queried the name recently. */
+    uint8_t until;            /* Spillover link: the first link whose slot_end exceeds a random slot is chosen. */
 };
 
 struct answer_body {
     struct retired retired;
-    _Atomic uint64_t lapse_ms; /* lease clock: nothing in it ends before; UINT64_MAX: permanent. Renewals raise it. */
-    uint32_t ede;              /* the whole option, told with each answer */
-    uint8_t ede_len;           /* 0: none */
-    bool is_nxdomain;          /* an empty answer means NXDOMAIN: on_empty, and nothing below */
-    bool has_elsewhere;        /* behind the EDE is a struct elsewhere */
-    bool is_elsewhere;         /* and it comes first, because nobody is served here; there is an EDE that says so */
-    _Atomic bool is_used;      /* set by readers, cleared by the control thread, which builds what is used */
-    uint8_t n_others;          /* 0: it is for everybody */
+    /* Lower bound on the earliest lease expiry of the records (lease clock), or UINT64_MAX if permanent. Caps TTLs. */
+    _Atomic uint64_t lapse_ms;
+    uint32_t ede;         /* Offset of a complete EDE option to include in every response. */
+    uint8_t ede_len;      /* Length of the EDE option, or 0 if there is none. */
+    bool is_nxdomain;     /* Return NXDOMAIN, not NODATA: on_empty requires it and no names exist below. */
+    bool has_elsewhere;   /* A struct failover_list is stored after the EDE option. */
+    bool is_elsewhere;    /* No local instance is served, so try remote clusters first. Implies an EDE. */
+    _Atomic bool is_used; /* Set by workers on a query; cleared by the control thread's cache eviction scan. */
+    uint8_t n_others;     /* Number of links to regional templates, or 0 if this one serves all clients. */
     uint16_t n_sets;
-    uint32_t others; /* offset */
+    uint32_t others; /* Offset of the template_variant array. */
     struct body_set sets[];
 };
 
-/* Stands where a name is known but its answer is not built, because nobody asks for it. */
+/* Placeholder for a name that exists but has no template, because it has not been queried recently. */
 extern struct answer_body body_cold;
 
-/* Readers: it was asked for. A store only if it is the first since the control thread looked. */
+/* Sets an is_used flag from a worker. Skips the store to shared memory if the flag is already set. */
 static inline void body_use(const _Atomic bool *is_used)
 {
     if (!atomic_load_explicit(is_used, memory_order_relaxed))
         atomic_store_explicit((_Atomic bool *)(uintptr_t)is_used, true, memory_order_relaxed);
 }
 
-#define BODY_PICKED_MAX 64 /* records of an answer that are picked one by one; larger ones are stretches */
-#define BODY_POSITIONS  3  /* rotation positions of a name: A, AAAA, the rest */
+#define BODY_PICKED_MAX 64 /* Most records selected individually; larger answers are copied contiguously. */
+#define BODY_POSITIONS  3  /* Rotation counters per name: one for A, one for AAAA, one for all other types. */
 
+/* Returns the template's RRset of this type, or NULL. */
 static inline const struct body_set *body_find(const struct answer_body *b, uint16_t type)
 {
     for (unsigned i = 0; i < b->n_sets; i++)
@@ -113,30 +116,32 @@ static inline const struct body_set *body_find(const struct answer_body *b, uint
     return NULL;
 }
 
+/* Converts an offset within the template to a pointer. */
 static inline const void *body_place(const struct answer_body *b, uint32_t offset)
 {
     return (const uint8_t *)b + offset;
 }
 
+/* Returns the array of the RRset's priority groups. */
 static inline const struct body_group *body_groups(const struct answer_body *b, const struct body_set *set)
 {
     return body_place(b, set->groups);
 }
 
-/* To be filled in before the body is published. */
+/* Returns the links to regional templates, which the builder must fill in before it publishes the template. */
 static inline struct body_other *body_others(const struct answer_body *b)
 {
     return (struct body_other *)((uintptr_t)b + b->others);
 }
 
-/* ── building ── */
+/* ── building templates (control thread only) ── */
 
 struct body_rr {
-    size_t rdata; /* offset in the source's bytes */
+    size_t rdata; /* Offset of the RDATA in template_source.bytes. */
     uint16_t rdata_len;
-    uint16_t priority; /* SRV; a change of it begins a group */
-    uint32_t weight;   /* at least 1 */
-    size_t extra;      /* whole additional records with BODY_OWNER in place of their owner; offset and length */
+    uint16_t priority; /* SRV priority; each distinct value starts a new group. */
+    uint32_t weight;   /* Load balancing weight; at least 1. */
+    size_t extra;      /* Offset in template_source.bytes of the additional records, whose owner is TEMPLATE_OWNER. */
     uint32_t extra_len;
 };
 
@@ -145,43 +150,45 @@ struct body_set_source {
     uint8_t order, target_at;
     uint16_t serial_at;
     uint32_t ttl_s;
-    uint32_t max_answers; /* 0: all */
-    size_t first, n;      /* in the source's records, sorted by priority; n >= 1 */
+    uint32_t max_answers; /* Maximum number of records per response, or 0 for all. */
+    size_t first, n;      /* The RRset's slice of template_source.rrs, sorted by priority. */
 };
 
-#define BODY_SETS_MAX 64 /* types of one name */
+#define BODY_SETS_MAX 64 /* Maximum number of record types per name. */
 
-/* What a body is made from; reused, nothing in it is kept by the body. */
+/* Reusable input for template_new. The template keeps no pointers into it. */
 struct body_source {
     struct buf bytes;
-    struct body_rr *rrs; /* owned */
+    struct body_rr *rrs; /* Owned array of the records of all RRsets. */
     size_t n_rrs, rrs_cap;
     struct body_set_source sets[BODY_SETS_MAX];
     size_t n_sets;
     uint8_t n_others;
     uint64_t lapse_ms;
-    bool is_nxdomain, is_elsewhere; /* as in the body */
-    bool failed;                    /* no memory, or too many sets */
+    bool is_nxdomain, is_elsewhere; /* Copied to the same members of struct response_template. */
+    bool failed;                    /* Sticky error: out of memory, or too many RRsets. */
     uint8_t ede[96];
     uint8_t ede_len;
-    struct elsewhere elsewhere; /* without a cluster: there is none */
+    struct elsewhere elsewhere; /* Remote clusters to fail over to; clusters[0] is 0 if there are none. */
 };
 
+/* Initialise, release and empty a source. Resetting keeps the allocated memory. */
 void body_source_init(struct body_source *s);
 void body_source_fini(struct body_source *s);
-void body_source_reset(struct body_source *s); /* keeps the memory */
-/* Begins a set; the records added next belong to it. NULL (and failed) when there are too many. */
+void body_source_reset(struct body_source *s);
+/* Starts an RRset for the records added next. Returns NULL and sets s->failed if there are too many RRsets. */
 struct body_set_source *body_source_set(struct body_source *s, uint16_t type, uint32_t ttl_s);
-/* Adds a record of the last set; its RDATA is what the caller appends to s->bytes up to body_source_end. NULL on
- * failure. */
+/* Starts a record in the current RRset, or returns NULL on failure. The caller appends the RDATA to s->bytes and then
+ * calls template_source_end. */
 struct body_rr *body_source_rr(struct body_source *s);
 void body_source_end(struct body_source *s, struct body_rr *rr);
-/* An additional record of `rr`; all of one record must be added in a row, after body_source_end. */
+/* Adds an additional record for `rr`. Add all of them consecutively, after template_source_end. */
 void body_source_extra(struct body_source *s, struct body_rr *rr, uint16_t type, uint32_t ttl_s, const void *rdata,
                        uint16_t len);
 
-/* ERR_NOMEM, also for more than 4 GiB. Sets without records are left out. */
+/* Builds a template, omitting empty RRsets. Returns ERR_NOMEM if out of memory, s->failed is set or the size would
+ * exceed 4 GiB. */
 int body_new(const struct body_source *s, struct answer_body **out) MUST_CHECK;
-void body_free(struct answer_body *b); /* one that was never published; NULL is allowed */
+void body_free(struct answer_body *b); /* Frees a template that was never published. Accepts NULL. */
 
 #endif

@@ -1,6 +1,6 @@
-/* Collects what a body is made from: records as offsets into one byte buffer, so that both can grow. The publisher
- * keeps one source and resets it for each name; after a while it allocates nothing. Failure is sticky and is seen by
- * body_new. */
+/* Collects the input for a template. Records refer to one byte buffer by offset, so both can be reallocated. The
+ * publisher reuses one source for all names, so it soon stops allocating. Errors are sticky and are reported by
+ * template_new. */
 #include "answer/db/template.h"
 
 #include <stdlib.h>

@@ -1,11 +1,8 @@
-/* Weighted rotation, planned when an answer is built, so that a query only looks a slot up.
+/* The weighted round-robin schedule is computed when a template is built, so a query only looks up a slot.
  *
- * First each member gets a count of slots (schedule_counts), then the slots are spread (schedule_spread): the j-th of a
- * member's c slots is due at (j + phase) / c of the cycle, with another phase for each member; sorting all of them by
- * their due time gives a smooth order, in which no stretch of the cycle holds much more or less of a member than its
- * share. The sort is a counting sort over the cycle itself: O(slots).
- *
- * The only thing that can go wrong is memory; then nothing is left behind. */
+ * wrr_counts gives each member a number of slots, and wrr_spread orders them. The j-th of a member's c slots is due at
+ * (j + phase) / c of the cycle, with a different phase for each member. Sorting by due time yields a smooth order, in
+ * which every part of the cycle holds roughly each member's share. A counting sort makes this O(slots). */
 #include "answer/db/wrr.h"
 
 #include <stdbool.h>
@@ -29,9 +26,9 @@ static int remainder_compare(const void *a, const void *b)
     return x < y ? 1 : x > y ? -1 : 0;
 }
 
-/* Members whose share is below one slot get one; the others share what is left by largest remainder. Taking out the
- * small ones makes the shares of the rest smaller, so it is repeated until none falls below one. `counts` must be zero;
- * `scratch` has room for n. */
+/* Gives one slot to each member whose share is below one, and divides the rest by largest remainder. The first step
+ * shrinks the remaining shares, so it repeats until none is below one. `counts` must be zeroed, and `scratch` must have
+ * n elements. */
 static void schedule_apportion(const uint32_t *weights, uint32_t n, uint32_t cap, uint32_t *counts, uint64_t *scratch)
 {
     uint64_t sum = 0, slots = cap;
@@ -56,7 +53,7 @@ static void schedule_apportion(const uint32_t *weights, uint32_t n, uint32_t cap
         uint64_t share = weights[i] * slots;
         counts[i] = (uint32_t)(share / sum);
         given += counts[i];
-        /* The remainder is below 2^32 (n * weight), so it leaves room for the index; ties go to the first. */
+        /* The remainder is below 2^32 (n * weight), so the index fits in the sort key. Lower indexes win ties. */
         scratch[n_open++] = (share % sum) << 16 | (SCHEDULE_MEMBERS - i);
     }
     qsort(scratch, n_open, sizeof(scratch[0]), remainder_compare);
@@ -64,7 +61,7 @@ static void schedule_apportion(const uint32_t *weights, uint32_t n, uint32_t cap
         counts[SCHEDULE_MEMBERS - (scratch[i] & 0xffff)]++;
 }
 
-/* Returns the number of slots. */
+/* Computes each member's number of slots into `counts` and returns the total. */
 static uint32_t schedule_counts(const uint32_t *weights, uint32_t n, uint32_t *counts, uint64_t *scratch)
 {
     uint32_t cap = n > SCHEDULE_SLOTS / 4 ? 4 * n : SCHEDULE_SLOTS;
@@ -84,13 +81,13 @@ static uint32_t schedule_counts(const uint32_t *weights, uint32_t n, uint32_t *c
     return (uint32_t)(sum / divisor);
 }
 
-/* Where in a cycle of `total` the j-th of member i's slots is due. */
+/* Returns the ideal position of member i's j-th slot in a cycle of `total` slots. */
 static uint32_t schedule_due(uint32_t i, uint32_t n, uint32_t j, uint32_t count, uint32_t total)
 {
     return (uint32_t)(((uint64_t)j * 2 * n + 2 * i + 1) * total / (2 * (uint64_t)n * count));
 }
 
-/* `heads` has room for total + 1, zeroed. */
+/* Fills `slots` by a counting sort on the ideal positions. `heads` must have total + 1 zeroed elements. */
 static void schedule_spread(const uint32_t *counts, uint32_t n, uint32_t total, uint16_t *slots, uint32_t *heads)
 {
     for (uint32_t i = 0; i < n; i++)

@@ -1,8 +1,8 @@
-/* Weighted rotation: a cyclic list of slots in which each member stands as often as its weight says, evenly spread.
+/* Weighted round-robin: a cyclic list of slots in which each member appears in proportion to its weight, evenly spaced.
  *
- * Exact when the sum of the weights over their greatest common divisor is at most SCHEDULE_SLOTS; otherwise the slots
- * are apportioned by largest remainder, at least one to each member, so that a small weight is never starved. More than
- * SCHEDULE_SLOTS / 4 members get four slots each on average. */
+ * The proportions are exact if the sum of the weights divided by their GCD is at most WRR_SLOTS. Otherwise slots are
+ * apportioned by largest remainder, with at least one per member so that small weights are not starved. With more than
+ * WRR_SLOTS / 4 members, the limit is four slots per member on average. */
 #ifndef ANSWER_DB_WRR_H
 #define ANSWER_DB_WRR_H
 
@@ -11,17 +11,17 @@
 #include "base/err.h"
 
 #define SCHEDULE_SLOTS   4096
-#define SCHEDULE_MEMBERS 65535 /* slots are 16-bit indexes */
+#define SCHEDULE_MEMBERS 65535 /* Limited by the 16-bit member indexes in the slots. */
 
 struct schedule {
-    uint32_t n;      /* slots; 0: all weights are equal, plain rotation does it */
-    uint16_t *slots; /* owned: indexes of members; NULL if n is 0 */
+    uint32_t n;      /* Number of slots, or 0 if all weights are equal and plain round-robin suffices. */
+    uint16_t *slots; /* Owned array of member indexes; NULL if n is 0. */
 };
 
-/* Weights are at least 1; 1 <= n <= SCHEDULE_MEMBERS. ERR_NOMEM. */
+/* Build (or fail with ERR_NOMEM) and release a schedule for 1 to WRR_MEMBERS weights, each at least 1. */
 int schedule_init(struct schedule *s, const uint32_t *weights, uint32_t n) MUST_CHECK;
 void schedule_fini(struct schedule *s);
-/* Greatest common divisor; of n and 0 it is n. */
+/* Returns the greatest common divisor; gcd(n, 0) is n. */
 uint64_t schedule_gcd(uint64_t a, uint64_t b);
 
 #endif

@@ -5,6 +5,6 @@
 #include "base/clock.h"
 
 uint64_t clock_mono_ms(void); /* CLOCK_BOOTTIME, which includes time spent suspended */
-uint64_t clock_wall_us(void); /* since 1970; for display and initial revisions */
+uint64_t clock_wall_us(void); /* Unix time; used for display and as the initial registry revision */
 
 #endif

@@ -1,11 +1,11 @@
-/* Log lines for people and machines: `time=... level=info event=state service=api id=a-1 new=passing`.
+/* Writes structured log lines: `time=... level=info event=state service=api id=a-1 new=passing`.
  *
- * Happy path: the line is put together on the stack and leaves in one write(2) of less than PIPE_BUF bytes, so lines of
- * several threads never mix. Values may come from the network (check output, names): control bytes, C1 controls and
- * bytes that are not UTF-8 are escaped, so nobody outside can forge a line or talk to a terminal. A line that is too
- * long is cut and ends with `cut=yes`. A sink that takes nothing loses the line: the server goes on. Therefore nothing
- * is written before poll(2) says that it will be taken: for a pipe that means PIPE_BUF bytes, and the lock keeps other
- * threads from filling it in between. */
+ * A line is built on the stack and sent in one write(2) of less than PIPE_BUF bytes, so lines from different threads
+ * never interleave. An overlong line is truncated and marked as such. Values may come from the network, so control
+ * characters (including C1) and invalid UTF-8 are escaped to prevent forged lines and terminal escape sequences.
+ *
+ * If the destination would block, the line is dropped. A write happens only after poll(2) reports space, which for a
+ * pipe means PIPE_BUF bytes, and a lock keeps other threads from using that space first. */
 #include "base/log.h"
 
 #include <errno.h>
@@ -26,7 +26,7 @@
 #include "base/utf8.h"
 
 #define LOG_LINE_MAX  2048
-#define LOG_LINE_ROOM (LOG_LINE_MAX - 24) /* what is left over holds a quote, ` cut=yes` and the newline */
+#define LOG_LINE_ROOM (LOG_LINE_MAX - 24) /* Leaves space for a quote, the truncation marker and a newline. */
 #define LOG_TIME_MAX  32
 #define LOG_LOST_MAX  40
 
@@ -42,10 +42,10 @@ static const struct log_level_row {
 
 enum log_sink { LOG_SINK_STDERR, LOG_SINK_JOURNAL, LOG_SINK_SYSLOG };
 
-/* The process has one log: the only state of base/. */
+/* The log is process-wide. This is the only global state in base/. */
 static _Atomic enum log_level log_level = LOG_LEVEL_INFO;
 static _Atomic enum log_sink log_sink = LOG_SINK_STDERR;
-static pthread_mutex_t log_lock = PTHREAD_MUTEX_INITIALIZER; /* of the next line */
+static pthread_mutex_t log_lock = PTHREAD_MUTEX_INITIALIZER; /* Protects the dropped line counter and stderr. */
 static uint64_t log_n_lost;
 
 struct log_line {
@@ -54,8 +54,8 @@ struct log_line {
     char text[LOG_LINE_MAX];
 };
 
-/* systemd names the stream that it reads from by device and inode; what came between may have put another in its place.
- */
+/* Returns whether stderr is the systemd journal. $JOURNAL_STREAM holds the journal's device and inode, which must be
+ * compared because a parent process may have redirected stderr. */
 static bool is_journal(void)
 {
     const char *stream = getenv("JOURNAL_STREAM");
@@ -96,7 +96,7 @@ static void line_put(struct log_line *l, const char *s, size_t len)
     l->len += len;
 }
 
-/* For what must follow a cut: the bytes kept back by LOG_LINE_ROOM. */
+/* Appends to the space reserved at the end of the buffer, which is available even after truncation. */
 static void line_put_reserved(struct log_line *l, const char *s)
 {
     size_t len = strlen(s);
@@ -114,7 +114,7 @@ static bool is_plain(const char *value)
     return true;
 }
 
-/* How the character at `s` is written inside quotes; `n` gets how many bytes of `s` it stands for. */
+/* Escapes the character at `s` for use inside quotes. Sets *n to the number of input bytes consumed. */
 static const char *quoted_char(const uint8_t *s, size_t len, size_t *n, char out[8])
 {
     *n = utf8_char_len(s, len);
@@ -141,7 +141,7 @@ static void put_value(struct log_line *l, const char *value)
         line_put(l, value, strlen(value));
         if (!l->cut)
             return;
-        l->cut = false; /* too long to be taken whole: as much of it as fits */
+        l->cut = false; /* The value does not fit. Write as much as possible in quotes. */
     }
     size_t len = strlen(value);
     char one[8];
@@ -166,7 +166,7 @@ static void put_pair(struct log_line *l, const char *key, const char *value)
         put_value(l, value);
 }
 
-/* What a line begins with: a time for people and files, a priority for the journal, nothing for syslog. */
+/* Writes the line prefix: a timestamp for stderr, a priority for the journal, and nothing for syslog. */
 static void put_head(struct log_line *l, enum log_sink sink, enum log_level level)
 {
     char text[LOG_TIME_MAX];
@@ -183,7 +183,7 @@ static void put_head(struct log_line *l, enum log_sink sink, enum log_level leve
     }
 }
 
-/* To stderr if it takes a whole line now. A full disk or a broken pipe loses the line, too. */
+/* Writes the line to stderr. Returns false if that would block or fails, as with a full disk or a broken pipe. */
 static bool write_now(const struct log_line *l, enum log_sink sink)
 {
     ssize_t len = (ssize_t)l->len;

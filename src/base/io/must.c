@@ -1,5 +1,5 @@
-/* The end of a process whose own code broke a promise. It says where and aborts, so that a core dump shows the state:
- * going on with a broken invariant would hand out wrong addresses instead. */
+/* Handles a failed assertion by printing its location and aborting, so that a core dump shows the state. Continuing
+ * with a broken invariant could serve incorrect addresses. */
 #include "base/must.h"
 
 #include <stdio.h>

@@ -1,7 +1,7 @@
-/* rollcall backup: an export of everything, with a note of which registry it is of and when it was made.
+/* rollcall backup: exports all instances, together with the registry ID and the time of the backup.
  *
- * What can go wrong: all that can with an export; then the last backup stays as it was. So it does when nobody is
- * registered: that is a server which has just begun anew, and the last backup is what it needs. */
+ * The previous backup is kept if the export fails. It is also kept if the registry is empty, because that suggests a
+ * server that has lost its data and needs that backup. */
 #include <stdio.h>
 #include <string.h>
 
@@ -34,7 +34,7 @@ int verb_backup(struct cli *cli, struct args *a)
         .cli = cli, .format = &format_services, .options = {.backup = head}, .wants_any = true, .path = a->words[0]};
     if (strcmp(x.path, "-") == 0)
         x.path = NULL;
-    else /* a signal would leave half a file beside it */
+    else /* block signals, which would otherwise leave a partial temporary file behind */
         cli->client.hurry_fd = signals_block();
     buf_init(&x.warned, 0);
     client_init(&c, &cli->client);

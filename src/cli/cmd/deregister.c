@@ -1,4 +1,4 @@
-/* rollcall deregister. An instance that is not there is what was asked for: that is no failure. */
+/* rollcall deregister: removes an instance. It also succeeds if the instance is not registered. */
 #include <stdio.h>
 
 #include "cli/cmd/table.h"

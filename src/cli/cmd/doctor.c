@@ -1,5 +1,5 @@
-/* rollcall doctor: why a program does not find a service by name, and what to change. The checks are rows, in the order
- * in which each needs what the ones before have learnt. */
+/* rollcall doctor: diagnoses why programs cannot resolve a service name, and suggests fixes. The checks run in table
+ * order, because each may use the results of earlier ones. */
 #include <errno.h>
 #include <stdio.h>
 #include <string.h>
@@ -23,14 +23,14 @@ const struct arg_row doctor_options[] = {
 static const struct {
     const char *name;
     void (*run)(struct doctor *d);
-    bool needs_server; /* its address for DNS */
+    bool needs_server; /* skip the check if the server's DNS address is unknown */
 } checks[] = {
     {"server", doctor_server, false},     {"etcd", doctor_etcd, false},         {"dns", doctor_dns, true},
     {"nsswitch", doctor_nsswitch, false}, {"hosts", doctor_hosts, false},       {"resolv.conf", doctor_resolv, true},
     {"nscd", doctor_nscd, false},         {"forwarding", doctor_outside, true}, {"lookup", doctor_lookup, true},
 };
 
-/* The running check, on a terminal, until it has something to say. */
+/* On a terminal, shows the name of the running check until its first finding overwrites it. */
 static void show_running(const char *name)
 {
     if (isatty(STDERR_FILENO) == 1)
@@ -64,7 +64,7 @@ static int run_checks(struct doctor *d)
     return d->worst == DOCTOR_WRONG ? CLI_REFUSED : CLI_OK;
 }
 
-/* These make rollcalld the only name server of the host. */
+/* Checks the prerequisites of the snippets that make rollcalld the host's only name server. */
 static int prepare_resolv_conf(struct doctor *d)
 {
     char upstreams[DOCTOR_LISTEN_MAX], path[PATH_MAX];
@@ -105,7 +105,7 @@ static int print_snippet(struct doctor *d, const char *name)
     return status;
 }
 
-/* As people and dig write names, with or without the last dot. */
+/* Validates a domain name and copies it to `out` without the optional trailing dot. */
 static int take_name(const struct cli *cli, const char *text, char out[DOCTOR_NAME_MAX])
 {
     struct dns_name name;
@@ -119,7 +119,7 @@ static int take_name(const struct cli *cli, const char *text, char out[DOCTOR_NA
     return CLI_OK;
 }
 
-/* Options and the name, which is copied to `wanted`. */
+/* Parses the options and the optional NAME operand, which is copied to `requested`. */
 static int read_command_line(struct doctor *d, struct cli *cli, struct args *a, char wanted[DOCTOR_NAME_MAX],
                              const char **snippet)
 {

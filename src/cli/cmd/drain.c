@@ -1,4 +1,4 @@
-/* rollcall drain: out of the answers, then, with --wait, until nobody can still use an answer that names it. */
+/* rollcall drain: removes an instance from DNS responses. With --wait, waits until cached responses have expired. */
 #include <stdio.h>
 #include <time.h>
 

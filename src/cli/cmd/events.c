@@ -1,4 +1,4 @@
-/* rollcall events: what has failed and what is well again, one line each. */
+/* rollcall events: prints alerts and recoveries, one per line. */
 #include <stdio.h>
 #include <string.h>
 
@@ -17,8 +17,9 @@ const struct arg_row events_options[] = {
     {0, 0, NULL, NULL, NULL},
 };
 
-/* 2026-12-19 12:00:01  warning   critical  web a  http://:80/: connection refused
- * 2026-12-19 12:02:13  info      passing   web a  after 2m12s */
+/* Formats one event, for example:
+ *     2026-12-19 12:00:01  warning   critical  web a  http://:80/: connection refused
+ *     2026-12-19 12:02:13  info      passing   web a  after 2m12s */
 static void write_text(const struct reply *e, struct buf *out)
 {
     char text[DURATION_TEXT_MAX];
@@ -53,7 +54,7 @@ static int print(const struct cli *cli, const struct reply *events, size_t n)
     return cli_print(&out);
 }
 
-/* "event", its number, and what it is. */
+/* Prints a WATCH frame, which has the form ["event", sequence number, fields]. */
 static int show(const struct cli *cli, const struct reply *f)
 {
     return f->type == REPLY_LIST && f->n >= 3 ? print(cli, &f->items[2], 1) : CLI_OK;

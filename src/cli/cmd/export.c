@@ -1,4 +1,4 @@
-/* rollcall export: reads the command line, and writes the file once or for as long as it is left running. */
+/* rollcall export: parses the command line, then writes the file once or, with --watch, after every change. */
 #include <stdlib.h>
 #include <string.h>
 
@@ -8,9 +8,9 @@
 #include "cli/export/export.h"
 #include "cli/signals.h"
 
-#define DOMAIN_MAX       120 /* as rollcalld's */
+#define DOMAIN_MAX       120 /* the same limit as in rollcalld */
 #define DEFAULT_DOMAIN   "service.local"
-#define DEFAULT_NS       "localhost" /* needs no address in the zone, and no name server would be asked there */
+#define DEFAULT_NS       "localhost" /* a placeholder that needs no glue record */
 #define DEFAULT_TTL_S    5
 #define DEFAULT_PAUSE_MS 1000
 #define PAUSE_MAX_MS     3600000
@@ -46,7 +46,7 @@ const struct arg_row export_options[] = {
     {0, 0, NULL, NULL, NULL},
 };
 
-/* ── values ── */
+/* ── option values ── */
 
 static int read_format(struct export *x, const char *value)
 {
@@ -62,7 +62,7 @@ static int read_format(struct export *x, const char *value)
     return cli_usage(x->cli, "unknown --format \"%s\": expected " FORMAT_NAMES, value);
 }
 
-/* A domain name goes into the file as it is. */
+/* Validates a domain name strictly, because it is written to the file without escaping. */
 static int read_name(const struct export *x, const char *option, char *value, const char **out)
 {
     size_t len = strlen(value);
@@ -144,9 +144,9 @@ static int read_option(struct export *x, const struct arg_row *row, char *value)
     }
 }
 
-/* ── the whole ── */
+/* ── command ── */
 
-/* The words: services, and behind `--` the command. */
+/* Parses the operands: service names, then the optional command after `--`. */
 static int read_words(struct export *x, struct args *a)
 {
     size_t n = a->dashes >= 0 ? (size_t)a->dashes : (size_t)a->n_words;
@@ -167,7 +167,7 @@ static int read_words(struct export *x, struct args *a)
     return CLI_OK;
 }
 
-/* Options that would do nothing are mistakes. `given` has a bit for each key. */
+/* Rejects options that would have no effect. `seen` has the bit 1 << key set for each option on the command line. */
 static int check_options(struct export *x, unsigned given)
 {
     static const struct {
@@ -188,7 +188,7 @@ static int check_options(struct export *x, unsigned given)
     return CLI_OK;
 }
 
-/* A server that was just started with nobody registered yet is no reason to empty a file that others live by. */
+/* Defaults to --min-instances 1, so that a restarted, empty server does not empty a file that other programs need. */
 static void want_one(struct export *x)
 {
     for (size_t i = 0; i < x->n_minimums; i++)
@@ -204,7 +204,7 @@ static int once(struct export *x)
     struct err e = {.code = 0};
     enum export_outcome outcome;
     int status = CLI_OK;
-    if (x->path != NULL) /* a signal would leave half a file beside it */
+    if (x->path != NULL) /* block signals, which would otherwise leave a partial temporary file behind */
         x->cli->client.hurry_fd = signals_block();
     client_init(&c, &x->cli->client);
     int rc = client_open(&c, &e);

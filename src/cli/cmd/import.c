@@ -1,4 +1,4 @@
-/* rollcall import: registers what a service file has. */
+/* rollcall import: registers the instances in a service file. */
 
 #include "base/buf.h"
 #include "base/duration.h"

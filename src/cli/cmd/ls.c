@@ -1,4 +1,4 @@
-/* rollcall ls: the services, or one service's instances with what their checks last said. */
+/* rollcall ls: lists the services, or the instances of one service with their latest check results. */
 #include <stdio.h>
 #include <string.h>
 
@@ -13,7 +13,7 @@
 
 static const char *const state_names[] = {"starting", "warning", "critical", "draining", "maintenance", "held", "lost"};
 
-/* "1 critical, 2 draining": the states that a person should know of. */
+/* Summarizes the instances that are not passing, for example "1 critical, 2 draining". */
 static void write_states(const struct reply *service, struct buf *out)
 {
     for (size_t i = 0; i < sizeof(state_names) / sizeof(state_names[0]); i++) {
@@ -23,7 +23,7 @@ static void write_states(const struct reply *service, struct buf *out)
     }
 }
 
-/* While the guard is on, who is not well is served as well; for how long still. */
+/* Shows the remaining time of protection mode, during which unhealthy instances are served too. */
 static void write_guard(const struct reply *service, struct buf *out)
 {
     char text[DURATION_TEXT_MAX];
@@ -33,7 +33,7 @@ static void write_guard(const struct reply *service, struct buf *out)
                    duration_format((uint64_t)left * 1000, text));
 }
 
-/* "eu-west spills over": its clients are answered with instances of other regions, too. */
+/* Lists the regions in spillover, whose clients also receive instances from other regions. */
 static void write_spilling(const struct reply *service, struct buf *out)
 {
     const struct reply *regions = reply_field(service, "spillover");
@@ -75,8 +75,8 @@ static void write_endpoint(const struct reply *i, struct buf *out)
     screen_endpoint(out, reply_field_text(i, "address", "?"), reply_field_number(i, "port", 0));
 }
 
-/* "held 25s": for how long still, where that is known. "critical, served": a guard is on. "passing, unresolved": nobody
- * knows where its host is. */
+/* Writes the instance's state and its remaining time, if known. Adds "served" if protection mode serves an unhealthy
+ * instance, and "unresolved" if the host name has no addresses. */
 static void write_state(const struct reply *i, struct buf *out)
 {
     char text[DURATION_TEXT_MAX];
@@ -97,10 +97,10 @@ static void write_left(const struct reply *i, struct buf *out)
     char text[DURATION_TEXT_MAX];
     int64_t left = reply_field_number(i, "remaining", -1);
     const char *file = reply_field_text(i, "file", "");
-    if (file[0] != '\0') /* or a key, as etcd:/svc/web/a */
+    if (file[0] != '\0') /* the instance comes from a service file or an etcd key, such as etcd:/svc/web/a */
         buf_printf(out, "%s%s", strncmp(file, "etcd:", 5) == 0 ? "" : "file ", file);
     else if (reply_field(i, "remaining") == NULL)
-        buf_putc(out, '?'); /* its owner cannot be reached */
+        buf_putc(out, '?'); /* the node that owns the lease is unreachable */
     else
         buf_puts(out, left < 0 ? "permanent" : duration_format((uint64_t)left * 1000, text));
 }
@@ -133,7 +133,7 @@ static void cell_names(struct screen_table *t, const struct reply *i, const char
     buf_fini(&text);
 }
 
-/* And why the name of a host cannot be resolved. */
+/* Writes a table of check results and host name resolution errors. */
 static void write_checks(const struct reply *list, struct buf *out)
 {
     struct screen_table t;
@@ -172,7 +172,7 @@ static bool has_region(const struct reply *list)
     return false;
 }
 
-/* Where the server takes it to be, or what it says itself: that may be a name that no section has. */
+/* Shows the region assigned by the server, or else the instance's own region attribute, which may be unknown. */
 static void cell_region(struct screen_table *t, const struct reply *i, bool has_sections)
 {
     char text[128];
@@ -182,7 +182,7 @@ static void cell_region(struct screen_table *t, const struct reply *i, bool has_
     screen_cell(t, text);
 }
 
-/* An older server does not know, and then nothing is said of regions. */
+/* Requests REGIONS. Errors are ignored, because older servers lack the command; the region table is then omitted. */
 static void ask_regions(const struct cli *cli, const char *service, struct reply *out)
 {
     const char *const words[] = {"REGIONS", service};
@@ -201,7 +201,7 @@ static void write_regions(const struct reply *regions, struct buf *out)
     struct buf shares;
     const struct reply *by = regions->n > 0 ? reply_field(&regions->items[0], "answered_by") : NULL;
     if (by == NULL || by->n == 0)
-        return; /* everybody gets all instances */
+        return; /* responses do not depend on the client's region */
     screen_table_init(&t, sizeof(heads) / sizeof(heads[0]), false);
     buf_init(&shares, 0);
     for (size_t i = 0; i < sizeof(heads) / sizeof(heads[0]); i++)
@@ -226,7 +226,7 @@ static void write_regions(const struct reply *regions, struct buf *out)
     screen_table_fini(&t);
 }
 
-/* Where some are in a region there is a column more, and in a cluster another: the node that keeps the lease. */
+/* Adds a REGION column if any instance has a region, and a NODE column with the lease owner in a cluster. */
 static void write_instances(const struct reply *list, const struct reply *regions, bool is_cluster, struct buf *out)
 {
     struct screen_table t;
@@ -270,7 +270,7 @@ static void write_one(const struct cli *cli, const char *service, const struct r
     reply_fini(&regions);
 }
 
-/* The server writes a long list by and by. Its array ends with a null for each that went before its turn. */
+/* The server streams long lists and pads the array with a null for each entry that was removed meanwhile. */
 static void drop_gone(struct reply *list)
 {
     while (list->n > 0 && list->items[list->n - 1].type == REPLY_NULL)

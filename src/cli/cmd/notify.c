@@ -1,13 +1,13 @@
-/* rollcall notify: who is told of failures; and a sample message, with all that was said if it does not arrive. */
+/* rollcall notify: lists the notifiers, or sends a test message and prints the delivery transcript if it fails. */
 #include <string.h>
 
 #include "cli/cmd/table.h"
 #include "cli/json.h"
 #include "cli/screen.h"
 
-#define TEST_MS 125000 /* longer than the server tries */
+#define TEST_MS 125000 /* reply timeout; longer than the server's delivery timeout */
 
-/* ── a sample ── */
+/* ── test message ── */
 
 static void write_exchange(char *lines, struct buf *out)
 {
@@ -65,7 +65,7 @@ static int test(struct cli *cli, const char *name)
     return status;
 }
 
-/* ── the list ── */
+/* ── list of notifiers ── */
 
 static void write_table(const struct reply *list, struct buf *out)
 {
@@ -80,7 +80,8 @@ static void write_table(const struct reply *list, struct buf *out)
         screen_cell_number(&t, sent);
         screen_cell_number(&t, reply_field_number(&list->items[i], "failed", 0));
         screen_cell_number(&t, reply_field_number(&list->items[i], "waiting", 0));
-        screen_cell(&t, reply_field_text(&list->items[i], "failing", sent > 0 ? "ok" : "-")); /* nobody knows yet */
+        /* "-" means that no delivery has been attempted yet. */
+        screen_cell(&t, reply_field_text(&list->items[i], "failing", sent > 0 ? "ok" : "-"));
     }
     screen_table_write(&t, out);
     out->failed |= t.failed;

@@ -1,4 +1,4 @@
-/* rollcall pick: discovery in one line, for scripts: `curl http://$(rollcall pick web)/`. */
+/* rollcall pick: prints the address and port of one instance, for scripts: `curl http://$(rollcall pick web)/`. */
 
 #include "base/buf.h"
 #include "cli/cmd/table.h"

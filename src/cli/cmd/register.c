@@ -1,4 +1,4 @@
-/* rollcall register: once, or for as long as it is left running. */
+/* rollcall register: registers an instance. With --keep, renews its lease until a signal stops the command. */
 #include <stdio.h>
 
 #include "base/buf.h"

@@ -1,4 +1,4 @@
-/* rollcall renew */
+/* rollcall renew: renews the lease of an instance. */
 #include <stdio.h>
 
 #include "cli/cmd/table.h"

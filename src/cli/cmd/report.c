@@ -1,4 +1,4 @@
-/* rollcall report */
+/* rollcall report: sets the status of an instance's TTL check. */
 #include <stdio.h>
 
 #include "cli/cmd/table.h"

@@ -1,11 +1,11 @@
-/* rollcall restore: registers what a backup has and the registry has lost.
+/* rollcall restore: registers the instances of a backup that the registry has lost.
  *
- * The happy path: the file is read and checked; what is registered already is left alone, since it is newer; the rest
- * is registered as `import` does it. But in a registry that is still the one which was backed up nothing is lost: what
- * is missing there was deregistered, or nobody renewed its lease. That is said, and done only if it is asked for.
+ * Registered instances are left unchanged, because they are newer than the backup. The others are registered as by
+ * `import`, with the same error handling. If the registry ID still matches the backup, no data was lost: the missing
+ * instances were deregistered or have expired. They are listed, but restored only with --deregistered.
  *
- * What can go wrong: what can with an import. An instance may register itself between the look and our registration,
- * and gets the description of the backup until it does so again. */
+ * An instance that registers between the comparison and the restore is overwritten with the backup's spec until it
+ * registers again. */
 #include <stdlib.h>
 #include <string.h>
 
@@ -15,7 +15,7 @@
 #include "cli/origin.h"
 #include "cli/registrar.h"
 
-#define LISTED_MAX 20 /* instances that are named one by one, unless in JSON */
+#define LISTED_MAX 20 /* skipped instances listed in text output; JSON output lists all */
 
 enum { KEY_DRY_RUN = 1, KEY_DEREGISTERED };
 
@@ -28,13 +28,13 @@ const struct arg_row restore_options[] = {
 
 struct restore {
     struct registrar registrar;
-    struct service_file_item **sorted; /* of the file, as compared */
+    struct service_file_item **sorted; /* the file's items, sorted by service_file_compare */
     size_t n_present;
-    struct service_file gone; /* what stays deregistered */
+    struct service_file gone; /* deregistered instances that will not be restored */
     bool is_dry, wants_deregistered, is_same;
 };
 
-/* ── what is there ── */
+/* ── comparison with the registry ── */
 
 static int compare(const void *a, const void *b)
 {
@@ -46,7 +46,7 @@ static bool wants_all(void *arg, const struct catalog_instance *i)
     return true;
 }
 
-/* An item of the file that is there loses its line, by which choose() knows it. */
+/* Marks backup items that are already registered by setting their line number to 0, for select_items. */
 static int take_service(void *arg, const struct catalog_service *s, struct err *e)
 {
     struct restore *r = arg;
@@ -63,7 +63,7 @@ static int take_service(void *arg, const struct catalog_service *s, struct err *
     return 0;
 }
 
-/* Leaves in the file what is to be registered, and moves to `gone` what is not. */
+/* Keeps only the items to restore. Drops those already registered and moves deregistered ones to `skipped`. */
 static int choose(struct restore *r)
 {
     struct service_file *file = &r->registrar.file;
@@ -90,7 +90,7 @@ static int look(struct restore *r, struct client *c)
     struct origin origin = {.id = ""};
     struct err e = {.code = 0};
     int rc = origin_read(c, &origin, &e);
-    /* who does not say which registry he has may have the same: then nothing comes back that should not */
+    /* If the server reports no registry ID, assume a match, so that deregistered instances are not revived. */
     r->is_same = origin.id[0] == '\0' || strcmp(origin.id, file->backup.registry) == 0;
     r->sorted = malloc((file->n + 1) * sizeof(struct service_file_item *));
     if (r->sorted == NULL)
@@ -103,7 +103,7 @@ static int look(struct restore *r, struct client *c)
     return rc != 0 ? cli_fail_err(&e) : choose(r);
 }
 
-/* ── what is said ── */
+/* ── output ── */
 
 static void write_gone_json(const struct restore *r, struct buf *out)
 {
@@ -173,7 +173,7 @@ static int say_result(const struct restore *r)
     return refused != CLI_OK ? refused : status;
 }
 
-/* ── the whole ── */
+/* ── command ── */
 
 static int restore(struct restore *r)
 {

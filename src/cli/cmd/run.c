@@ -1,14 +1,13 @@
-/* rollcall run: makes a program that knows nothing of rollcall answer the roll call.
+/* rollcall run: runs an unmodified program and keeps it registered.
  *
- *     start ──► wait for its port ──► register, renew ──► it ends ──► deregister, exit as it did
+ *     start ──► wait for the port ──► register, renew ──► child exits ──► deregister, return its exit status
  *                                          │ SIGTERM, SIGINT
  *                                          ▼
- *                                        drain ──► wait until no answer names it ──► pass the signal on ──► it ends
+ *                                        drain ──► wait for DNS caches ──► forward the signal ──► child exits
  *
- * What can go wrong: the program ends at any moment, also before its port is open: then there is nothing to wait for.
- * The server cannot be reached: the program runs on, registration is tried again (cli/keepalive.c). The server refuses
- * the registration for good: a program that nobody can find is of no use, it is ended and the refusal is ours. The port
- * never opens: likewise. */
+ * The child may exit at any time, even before its port opens. If the server is unreachable, the child keeps running and
+ * the registration is retried (cli/keepalive.c). If the registration fails permanently or the port never opens, clients
+ * cannot find the child, so it is terminated and the command fails. */
 #include <stdio.h>
 #include <string.h>
 #include <unistd.h>
@@ -24,12 +23,12 @@
 #define WAIT_PORT_DEFAULT_MS  30000
 #define DRAIN_WAIT_DEFAULT_MS 30000
 #define WAIT_MAX_MS           (24 * 3600 * 1000)
-#define TELL_PORT_MS          2000 /* who mistyped the port should not wait for the end to learn it */
+#define TELL_PORT_MS          2000 /* print a progress message after this time, to reveal a mistyped port early */
 #define PROBE_EVERY_MS        50
 #define PROBE_TIMEOUT_MS      500
-#define KILL_AFTER_MS         10000 /* a program that we end ourselves has so long after SIGTERM */
-#define SAME_SIGNAL_MS        500   /* timeout(1) and others signal the process and its group: that is one request */
-#define RUN_TIMEOUT_MS        2000  /* for the server, unless --timeout says otherwise: signals wait meanwhile */
+#define KILL_AFTER_MS         10000 /* delay between SIGTERM and SIGKILL when terminating the child */
+#define SAME_SIGNAL_MS        500   /* ignore a repeat within this time; timeout(1) signals process and group */
+#define RUN_TIMEOUT_MS        2000  /* default for --timeout; short because requests delay signal handling */
 
 enum { KEY_SERVICE = REGISTRATION_KEYS, KEY_ADDRESS, KEY_PORT, KEY_WAIT_PORT, KEY_DRAIN_WAIT };
 
@@ -52,12 +51,12 @@ struct run {
     uint64_t wait_port_ms, drain_wait_ms;
     struct child child;
     struct keeper keeper;
-    uint64_t asked_ms;   /* when somebody did */
-    uint64_t stop_at_ms; /* draining: when the signal is passed on; UINT64_MAX: not draining */
-    int stop_signal;     /* 0: nobody asked us to stop */
+    uint64_t asked_ms;   /* monotonic time at which the stop signal arrived */
+    uint64_t stop_at_ms; /* when to forward the stop signal, or UINT64_MAX if not draining */
+    int stop_signal;     /* the SIGTERM or SIGINT received, or 0 */
 };
 
-/* ── the command line ── */
+/* ── command line ── */
 
 static int duration_option(const struct cli *cli, const struct arg_row *row, const char *value, uint64_t *ms)
 {
@@ -106,9 +105,9 @@ static int read_options(struct run *r, struct args *a)
     return CLI_OK;
 }
 
-/* ── its port ── */
+/* ── probing the child's port ── */
 
-/* Where we look for its port: on the address others use, of "v4,v6" the first. */
+/* Probes the port at the address to be registered. For a "v4,v6" pair, uses the first address. */
 static bool is_port_open(const struct run *r)
 {
     char host[CLIENT_ADDRESS_MAX];
@@ -129,7 +128,7 @@ static void begin_to_stop(struct run *r, int number)
     keeper_drain(&r->keeper, &safe_ms);
     r->stop_at_ms = safe_ms < now + r->drain_wait_ms ? safe_ms : now + r->drain_wait_ms;
     r->stop_at_ms = r->stop_at_ms < now ? now : r->stop_at_ms;
-    r->keeper.next_ms = UINT64_MAX; /* no renewal: a registration would be news to nobody now */
+    r->keeper.next_ms = UINT64_MAX; /* stop renewing and re-registering during shutdown */
 }
 
 static void take_signal(struct run *r, int number)
@@ -142,14 +141,14 @@ static void take_signal(struct run *r, int number)
     else if (asks_to_stop && clock_mono_ms() < r->asked_ms + SAME_SIGNAL_MS)
         return;
     else if (asks_to_stop && r->stop_at_ms != UINT64_MAX)
-        r->stop_at_ms = clock_mono_ms(); /* the second one is impatient */
+        r->stop_at_ms = clock_mono_ms(); /* a second signal skips the rest of the drain wait */
     else if (number != 0)
         child_signal(&r->child, number);
 }
 
-/* ── the phases ── */
+/* ── phases ── */
 
-/* Ends a program that we cannot keep registered, for good if it does not listen. */
+/* Terminates the child with SIGTERM, then with SIGKILL after KILL_AFTER_MS. Returns `status`. */
 static int end_child(struct run *r, int status)
 {
     child_signal(&r->child, SIGTERM);
@@ -165,8 +164,7 @@ static int end_child(struct run *r, int status)
     return status;
 }
 
-/* Until the port accepts, the program ends, or somebody asks us to stop. CLI_OK, or CLI_REFUSED when it takes too long.
- */
+/* Waits until the port opens, the child exits or a stop signal arrives. Returns CLI_REFUSED on timeout. */
 static int wait_for_port(struct run *r)
 {
     uint64_t deadline_ms = clock_mono_ms() + r->wait_port_ms, tell_ms = clock_mono_ms() + TELL_PORT_MS;
@@ -184,7 +182,7 @@ static int wait_for_port(struct run *r)
     return CLI_OK;
 }
 
-/* Until the program has ended. */
+/* Keeps the instance registered and handles signals until the child exits. */
 static int keep(struct run *r)
 {
     while (!r->child.has_ended) {
@@ -200,7 +198,7 @@ static int keep(struct run *r)
     return CLI_OK;
 }
 
-/* This host's address towards the server, for those who gave none. */
+/* Without --address, uses the local address of a connection to the server. */
 static void find_own_address(struct run *r)
 {
     struct client c;
@@ -209,7 +207,7 @@ static void find_own_address(struct run *r)
         return;
     client_init(&c, &r->cli->client);
     if (client_open(&c, &e) != 0)
-        client_close(&c); /* loopback, then: the program is started all the same */
+        client_close(&c); /* fall back to the loopback address and continue */
     client_own_address(&c, r->own_address);
     client_close(&c);
     r->registration.address = r->own_address;
@@ -228,13 +226,13 @@ int verb_run(struct cli *cli, struct args *a)
     int status = read_options(&r, a);
     if (status != CLI_OK)
         return status;
-    a->words[a->n_words] = NULL; /* argv has room: the options stood before the words */
+    a->words[a->n_words] = NULL; /* argv has room, because the operands overwrote the options */
     cli->client.hurry_fd = signals_block();
     status = child_start(&r.child, a->words);
     if (status != CLI_OK)
         return status;
     find_own_address(&r);
-    keeper_init(&r.keeper, cli, &r.registration, stderr); /* stdout is the program's */
+    keeper_init(&r.keeper, cli, &r.registration, stderr); /* stdout belongs to the child */
     status = wait_for_port(&r);
     if (status == CLI_OK)
         status = keep(&r);

@@ -1,4 +1,4 @@
-/* rollcall silence: nobody is told of a service for a while; and the list of those. */
+/* rollcall silence: silences the alerts of a service for a given time, or lists the active silences. */
 #include <stdio.h>
 #include <string.h>
 
@@ -46,7 +46,7 @@ static int list(const struct cli *cli, const struct reply *silences)
     return cli_print(&out);
 }
 
-/* A misspelled name would let the phone ring on. Patterns name nobody, and who is not there may still come. */
+/* A misspelled name would silence nothing. Only warn, because the service may register later. Patterns are skipped. */
 static void mention_nobody(struct cli *cli, const char *service)
 {
     const char *const words[] = {"LIST", service};

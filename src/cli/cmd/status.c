@@ -1,4 +1,4 @@
-/* rollcall status: the server's INFO, aligned, or as an object of objects; of a cluster with tables of its members. */
+/* rollcall status: prints the server's INFO as aligned text or JSON. For a cluster, adds node and etcd tables. */
 #include <ctype.h>
 #include <stdlib.h>
 #include <string.h>
@@ -17,13 +17,13 @@ static bool is_integer(const char *text)
 
 struct page {
     bool is_json, is_first, is_in_cluster;
-    struct screen_table table;      /* of the open section */
-    struct cluster_figures cluster; /* its lists come at its end */
+    struct screen_table table;      /* fields of the current INFO section */
+    struct cluster_figures cluster; /* nodes and etcd members, printed at the end of the Cluster section */
     struct buf *out;
-    struct json json; /* of it */
+    struct json json; /* JSON writer that appends to `out` */
 };
 
-/* "name:value" */
+/* Outputs one "name:value" line of INFO. */
 static void write_line(struct page *p, char *line)
 {
     char *colon = strchr(line, ':');
@@ -58,7 +58,7 @@ static void end_section(struct page *p)
         json_close(&p->json, '}');
 }
 
-/* "# Registry" begins a section. */
+/* Starts a new section at an INFO heading such as "# Registry". */
 static void begin_section(struct page *p, char *title)
 {
     end_section(p);

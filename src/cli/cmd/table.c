@@ -1,4 +1,4 @@
-/* The table of verbs. The help, the completion's words and the manual's are checked against it. */
+/* The command table. Tests check the help, the shell completion and the man page against it. */
 #include <stddef.h>
 
 #include "cli/cmd/table.h"

@@ -1,4 +1,5 @@
-/* The functions of the verbs, one file each, and their options. */
+/* Entry points and option tables of the CLI commands, which table.c describes. Each function parses its arguments,
+ * prints any error and returns the exit status. */
 #ifndef CLI_CMD_TABLE_H
 #define CLI_CMD_TABLE_H
 

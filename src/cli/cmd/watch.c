@@ -1,4 +1,4 @@
-/* rollcall watch: what is there, then every change, one line each, until it is interrupted. */
+/* rollcall watch: prints the current instances and then every change, one per line, until interrupted. */
 #include <stdio.h>
 #include <string.h>
 
@@ -17,7 +17,7 @@ const struct arg_row watch_options[] = {
     {0, 0, NULL, NULL, NULL},
 };
 
-/* The fields of a frame, by their place. */
+/* Positions of the fields in a WATCH frame. */
 enum { AT_TYPE, AT_REVISION, AT_KIND, AT_SERVICE, AT_ID, AT_OLD, AT_NEW, AT_ADDRESS, AT_PORT, AT_TIME };
 
 static void write_json(const struct reply *f, struct buf *out)
@@ -41,7 +41,7 @@ static void write_state(const char *state, bool has_color, struct buf *out)
     buf_puts(out, color[0] != '\0' ? SCREEN_PLAIN : "");
 }
 
-/* 12:00:01  registered  web 10-0-0-5-8080  10.0.0.5:8080  starting -> passing */
+/* Formats a change as "12:00:01  registered  web 10-0-0-5-8080  10.0.0.5:8080  starting -> passing". */
 static void write_text(const struct reply *f, struct buf *out)
 {
     bool has_color = screen_has_color();
@@ -78,7 +78,7 @@ static int show(const struct cli *cli, const struct reply *f)
 {
     struct buf out;
     if (!is_frame(f))
-        return CLI_OK; /* "live", and what later versions may add */
+        return CLI_OK; /* ignore the "live" marker and unknown frame types */
     buf_init(&out, 0);
     if (cli->is_json)
         write_json(f, &out);

@@ -19,7 +19,7 @@
 
 #define AGAIN_MS          1000
 #define OPTION_PADDING    12 /* RFC 7830 */
-#define FRAME_LEN         2  /* before a message over TCP: its length */
+#define FRAME_LEN         2  /* size of the length prefix of a TCP message */
 #define OPTION_HEADER_LEN 4U
 
 struct packet {
@@ -84,7 +84,7 @@ static int open_udp(const struct dns_query *q, struct err *e)
     return fd;
 }
 
-/* 0: there is something to read. */
+/* Returns 0 when `fd` is readable, ERR_MORE on timeout, or ERR_IO. */
 static int wait_until_readable(int fd, uint64_t until_ms, struct err *e)
 {
     struct pollfd p = {.fd = fd, .events = POLLIN};
@@ -100,7 +100,7 @@ static int wait_until_readable(int fd, uint64_t until_ms, struct err *e)
     }
 }
 
-/* One answer of `cap` bytes at most, over UDP the next datagram. Its length. */
+/* Receives up to `cap` bytes, or one datagram over UDP. Returns the length or a negative error code. */
 static int receive(int fd, uint8_t *to, size_t cap, uint64_t until_ms, struct err *e)
 {
     int rc;
@@ -155,7 +155,7 @@ static int ask_tcp(const struct dns_query *q, const struct packet *question, uin
     uint8_t head[FRAME_LEN];
     if (send(fd, question->bytes, question->len, MSG_NOSIGNAL) != (ssize_t)question->len)
         rc = err_set(e, ERR_IO, "%s", strerror(errno));
-    for (; rc == 0 && have < wanted; have += (size_t)n) { /* first the two bytes of the length, then the message */
+    for (; rc == 0 && have < wanted; have += (size_t)n) { /* read the two-byte length prefix, then the message */
         n = receive(fd, have < FRAME_LEN ? head + have : answer + have - FRAME_LEN, wanted - have, end, e);
         if (n < 0)
             rc = n;

@@ -1,4 +1,4 @@
-/* One question to one name server, by UDP or TCP, within a time limit. */
+/* Sends one DNS query to one name server over UDP or TCP, with a timeout. */
 #ifndef CLI_DOCTOR_DNS_QUERY_H
 #define CLI_DOCTOR_DNS_QUERY_H
 
@@ -10,30 +10,30 @@
 #include "dns/message.h"
 
 struct dns_query {
-    const char *address, *port; /* numbers */
+    const char *address, *port; /* numeric IP address and port of the name server */
     const char *name;
     uint16_t type, class;
     bool is_tcp;
-    uint16_t size; /* the question is padded to so many bytes (RFC 7830); 0: it is not */
+    uint16_t size; /* pad the query to this many bytes (RFC 7830); 0 disables padding */
     uint32_t timeout_ms;
 };
 
 struct dns_response {
-    char status[MESSAGE_RCODE_MAX]; /* "NXDOMAIN" */
-    size_t len;                     /* of the packet */
-    struct buf reason;              /* Extended DNS Errors, as message_status writes them */
-    struct ldns_struct_pkt *packet; /* owned */
+    char status[MESSAGE_RCODE_MAX]; /* RCODE name, such as "NXDOMAIN" */
+    size_t len;                     /* message length in bytes */
+    struct buf reason;              /* Extended DNS Errors, formatted by message_status */
+    struct ldns_struct_pkt *packet; /* the parsed message; owned */
 };
 
-/* Asks; by UDP once a second. `out` is to be freed if it returns 0. ERR_MORE: no answer in
- * time; ERR_IO: none can come, and why; ERR_BADARG: the name or the address is none, or the answer is no message;
+/* Sends the query, retransmitting every second over UDP. On success, release `out` with dns_response_fini. Returns 0,
+ * ERR_MORE on timeout, ERR_IO for a network error, ERR_BADARG for an invalid name, address or response, or
  * ERR_NOMEM. */
 int dns_query(const struct dns_query *q, struct dns_response *out, struct err *e) MUST_CHECK;
 void dns_response_fini(struct dns_response *r);
 /* Returns the first RDATA field of the first matching record in the answer section, in presentation format. The caller
  * frees it. Returns NULL if there is no such record or memory runs out. */
 char *dns_response_find(const struct dns_response *r, uint16_t type, uint16_t class);
-/* Appends the address of each A and AAAA record, in whatever section, and a line's end. */
+/* Appends the addresses of the A and AAAA records in all sections, one per line. */
 void dns_response_addresses(const struct dns_response *r, struct buf *out);
 
 #endif

@@ -1,5 +1,5 @@
-/* Findings as text or JSON, written as they come, so that a slow step keeps nobody waiting for the others; and what
- * several checks need. */
+/* Prints findings as text or JSON, and provides the helpers that the checks share. Each finding is printed immediately,
+ * so that a slow check does not delay earlier results. */
 #include "config.h" /* _GNU_SOURCE */
 
 #include "cli/doctor/doctor.h"
@@ -38,7 +38,7 @@ void doctor_advise(struct doctor *d, const char *snippet)
     buf_fini(&text);
 }
 
-/* --dev: no unit has started it, and it reads no file of its own accord. */
+/* A server in --dev mode is not managed by systemd and reads no configuration file by default. */
 static bool is_dev(struct doctor *d)
 {
     return strstr(buf_cstr(&d->info), "\ndev:1\r\n") != NULL;
@@ -54,7 +54,7 @@ void doctor_config_path(struct doctor *d, char out[PATH_MAX])
 void doctor_advise_config(struct doctor *d, const char *how)
 {
     char path[PATH_MAX];
-    bool has_none = strstr(buf_cstr(&d->info), "\nconfig_file:\r\n") != NULL; /* and looks for it when it starts */
+    bool has_none = strstr(buf_cstr(&d->info), "\nconfig_file:\r\n") != NULL; /* a new file requires a restart */
     doctor_config_path(d, path);
     buf_printf(&d->advice, "# File: %s\n# Then: ", path);
     if (is_dev(d))
@@ -140,7 +140,7 @@ void doctor_say(struct doctor *d, enum doctor_state state, const char *fmt, ...)
     d->worst = state > d->worst ? state : d->worst;
 }
 
-/* ── the host ── */
+/* ── system files and sockets ── */
 
 FILE *doctor_open(const struct doctor *d, const char *path)
 {
@@ -166,13 +166,13 @@ bool doctor_is_alive(const struct doctor *d, const char *path)
     int fd = socket(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
     bool is_alive =
         fd >= 0 && (size_t)len < sizeof(a.sun_path) &&
-        (connect(fd, (const struct sockaddr *)&a, sizeof(a)) == 0 || errno == EAGAIN); /* its queue is full */
+        (connect(fd, (const struct sockaddr *)&a, sizeof(a)) == 0 || errno == EAGAIN); /* EAGAIN: full backlog */
     if (fd >= 0)
         close(fd);
     return is_alive;
 }
 
-/* ── questions ── */
+/* ── DNS queries ── */
 
 int doctor_ask(const struct doctor *d, struct dns_query q, struct dns_response *out, struct err *e)
 {
@@ -186,13 +186,13 @@ int doctor_ask(const struct doctor *d, struct dns_query q, struct dns_response *
 void doctor_reason(struct dns_response *r, char out[DOCTOR_NAME_MAX])
 {
     const char *reason = buf_cstr(&r->reason);
-    if (strncmp(reason, "0 (", 3) == 0) /* "other": the words are all it says */
+    if (strncmp(reason, "0 (", 3) == 0) /* for EDE 0 (Other), only the text is informative */
         snprintf(out, DOCTOR_NAME_MAX, "%.*s", (int)strcspn(reason + 3, ")"), reason + 3);
     else
         snprintf(out, DOCTOR_NAME_MAX, "%s%s%s", r->status, reason[0] != '\0' ? ", EDE " : "", reason);
 }
 
-/* What Extended DNS Errors, "18", say of a failure. */
+/* Maps the EDE code at the start of `reason` to an error code. */
 static int code_of(const char *reason)
 {
     switch (atoi(reason)) {

@@ -1,11 +1,9 @@
-/* Why does a program not find a service by name? `rollcall doctor` goes the way of a lookup; each step is a check, a
- * row of a table, and says what it found:
+/* `rollcall doctor` checks each step of resolving a service name. A check reports findings with optional advice:
  *
- *     doctor_advise(d, "unbound"); // what mends it: a file of contrib/resolver; or text in d->advice
- *     doctor_say(d, DOCTOR_WRONG, "unbound does not ...");
+ *     doctor_advise(d, "unbound"); // a file from contrib/resolver; or append text to d->advice
+ *     doctor_report(d, DOCTOR_ERROR, "unbound does not ...");
  *
- * Checks run one after the other and may use what earlier ones have learnt. Every wait has the time limit of --timeout.
- */
+ * Checks run in order and may use the results of earlier ones. Every wait is limited by --timeout. */
 #ifndef CLI_DOCTOR_DOCTOR_H
 #define CLI_DOCTOR_DOCTOR_H
 
@@ -29,17 +27,17 @@ enum doctor_state { DOCTOR_OK, DOCTOR_WARNING, DOCTOR_WRONG };
 
 struct doctor {
     const struct cli *cli;
-    const char *root;              /* before the paths of the host's files; "": this host */
-    const char *wanted;            /* the name on the command line; NULL: none */
-    char domain[DOCTOR_NAME_MAX];  /* of the server */
-    char service[DOCTOR_NAME_MAX]; /* a full name to look up, "web.service.local"; "": nobody is registered */
-    char address[CLIENT_ADDRESS_MAX], port[DOCTOR_PORT_MAX]; /* where the server answers DNS; "": not known */
-    char server[CLIENT_ADDRESS_MAX];                         /* where the protocol found it */
-    struct buf info;                                         /* what the server says of itself; empty: not asked */
-    bool is_own_host;                                        /* the protocol found it on this host */
+    const char *root;              /* --root: prefix for the paths of system files, or "" */
+    const char *wanted;            /* the name on the command line, or NULL */
+    char domain[DOCTOR_NAME_MAX];  /* the server's service domain */
+    char service[DOCTOR_NAME_MAX]; /* full name to look up, such as "web.service.local", or "" if none */
+    char address[CLIENT_ADDRESS_MAX], port[DOCTOR_PORT_MAX]; /* the server's DNS listener, or "" if unknown */
+    char server[CLIENT_ADDRESS_MAX];                         /* IP address of the server's rollcall protocol listener */
+    struct buf info;                                         /* the server's INFO reply; empty if not fetched */
+    bool is_own_host;                                        /* the server runs on this host */
     struct resolv_conf resolv;
 
-    const char *check; /* the one that runs */
+    const char *check; /* name of the running check */
     struct buf advice;
     size_t n_findings;
     enum doctor_state worst;
@@ -48,57 +46,59 @@ struct doctor {
 
 /* ── findings ── */
 
-/* Adds to what the next finding advises. */
+/* Appends the named configuration snippet to the advice for the next finding. */
 void doctor_advise(struct doctor *d, const char *snippet);
-/* The configuration file that the server reads, or would read if it were there; with --dev, if it were told to. */
+/* Gets the path of the server's configuration file or, if it has none, the path at which to create one. */
 void doctor_config_path(struct doctor *d, char out[PATH_MAX]);
-/* Lines of that file follow; `how` they take effect: "reload", "restart". */
+/* Starts advice to edit the server's configuration file. `action` applies the change: "reload" or "restart". */
 void doctor_advise_config(struct doctor *d, const char *how);
-/* The server should answer on port 53 of this address, too. */
+/* Advises adding a DNS listener on port 53 of `address`. */
 void doctor_advise_listen(struct doctor *d, const char *address);
-/* `allow` of that section should have this host, and `others`: "local, ". */
+/* Advises adding this host to the section's `allow` list. `others` precedes it, for example "local, ". */
 void doctor_advise_allow(struct doctor *d, const char *section, const char *others);
+/* Prints a finding of the running check with the accumulated advice, then clears the advice. */
 void doctor_say(struct doctor *d, enum doctor_state state, const char *fmt, ...) PRINTF_LIKE(3, 4);
 
-/* ── helpers of the checks ── */
+/* ── helpers for the checks ── */
 
-/* Fills domain, service and address from what the command line and the server say. Errors as client_call's. */
+/* Sets d->domain, d->service and d->address from the command line and the server. Errors are those of client_call. */
 int doctor_find_server(struct doctor *d, struct err *e) MUST_CHECK;
 
-/* A file of the host; NULL: it cannot be read. */
+/* Opens a system file under --root for reading. Returns NULL on failure. */
 FILE *doctor_open(const struct doctor *d, const char *path);
-/* Its text, or the beginning of a long one. False, and "", if it cannot be read. */
+/* Reads a system file under --root, truncating it to fit. On failure, sets `out` to "" and returns false. */
 bool doctor_read(const struct doctor *d, const char *path, char out[DOCTOR_FILE_MAX]);
-/* Does somebody listen on this Unix socket of the host? */
+/* Returns true if a process listens on the Unix socket at `path` under --root. */
 bool doctor_is_alive(const struct doctor *d, const char *path);
-/* As dns_query; NULL in `address`: the server. */
+/* Calls dns_query for port 53 of q.address, or for rollcalld's DNS listener if q.address is NULL. */
 int doctor_ask(const struct doctor *d, struct dns_query q, struct dns_response *out, struct err *e) MUST_CHECK;
-/* Does this name server, as above, know the domain? If not, `why` says what it answered; ERR_NOAUTH: this host may not
- * ask; ERR_UNAVAILABLE: it is starting. */
+/* Returns true if the name server (rollcalld if NULL) resolves the service domain's SOA. Otherwise sets `cause`, with
+ * ERR_NOAUTH if this host is not allowed to query and ERR_UNAVAILABLE if the server is still starting. */
 bool doctor_knows_domain(const struct doctor *d, const char *address, struct err *why);
-/* What an answer without the wanted records says: "REFUSED, EDE 20", "2 registered, 0 served". */
+/* Summarizes the RCODE and EDE of a negative response, such as "REFUSED, EDE 20" or "2 registered, 0 served". */
 void doctor_reason(struct dns_response *r, char out[DOCTOR_NAME_MAX]);
-/* The name servers that rollcalld has from the resolv.conf which is looked at, "10.0.0.6, 10.0.0.7": it loses them when
- * that file names rollcalld alone. "": none. */
+/* Lists the upstreams that rollcalld takes from this host's resolv.conf, as "10.0.0.6, 10.0.0.7" or "". rollcalld would
+ * lose them if the file named only rollcalld. */
 void doctor_find_upstreams(struct doctor *d, char out[DOCTOR_LISTEN_MAX]);
-/* Advises what completes short names. */
+/* Advises adding the service domain to the resolver's search list. */
 void doctor_advise_search(struct doctor *d);
-/* What the name server on port 53 of an address says it is, "unbound 1.17.1"; "": it does not say. */
+/* Queries version.bind on port 53 of `address`. Yields a string such as "unbound 1.17.1", or "" if unavailable. */
 void doctor_find_program(const struct doctor *d, const char *address, char out[DOCTOR_NAME_MAX]);
+/* Returns true for 127.0.0.0/8 and ::1. */
 bool doctor_is_loopback(const char *address);
-/* "10.0.0.53", "10.0.0.53:53", "[2001:db8::53]:53"; without a port it is 53. False: it is none of these. */
+/* Parses "10.0.0.53", "10.0.0.53:53" or "[2001:db8::53]:53". The default port is 53. Returns false if invalid. */
 bool doctor_split_address(const char *text, size_t len, char host[CLIENT_ADDRESS_MAX], char port[DOCTOR_PORT_MAX]);
 
 /* ── checks ── */
 
-void doctor_server(struct doctor *d);   /* the server's own words: its domain and DNS addresses */
-void doctor_dns(struct doctor *d);      /* it answers here, by UDP and TCP, in large packets, too */
-void doctor_etcd(struct doctor *d);     /* what the server says of it */
-void doctor_nsswitch(struct doctor *d); /* names get as far as DNS */
-void doctor_hosts(struct doctor *d);    /* /etc/hosts does not know better */
-void doctor_resolv(struct doctor *d);   /* the name servers of the host know the domain */
-void doctor_nscd(struct doctor *d);     /* nobody keeps old answers */
-void doctor_outside(struct doctor *d);  /* a server that is the only one forwards the rest */
-void doctor_lookup(struct doctor *d);   /* what a program is told */
+void doctor_server(struct doctor *d);   /* fetches the server's domain and DNS addresses */
+void doctor_dns(struct doctor *d);      /* checks that the server responds over UDP and TCP, also to large packets */
+void doctor_etcd(struct doctor *d);     /* reports the etcd status seen by the server */
+void doctor_nsswitch(struct doctor *d); /* checks that nsswitch.conf lets lookups reach DNS */
+void doctor_hosts(struct doctor *d);    /* checks that /etc/hosts does not override the service name */
+void doctor_resolv(struct doctor *d);   /* checks that the host's name servers resolve the service domain */
+void doctor_nscd(struct doctor *d);     /* warns if nscd caches host lookups */
+void doctor_outside(struct doctor *d);  /* checks forwarding if rollcalld is the host's only name server */
+void doctor_lookup(struct doctor *d);   /* compares the result of getaddrinfo with the server's response */
 
 #endif

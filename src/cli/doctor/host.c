@@ -1,4 +1,4 @@
-/* What this host does with a name before a question leaves it. */
+/* Checks of this host's resolver configuration: nsswitch.conf, /etc/hosts, resolv.conf and nscd. */
 #include "config.h" /* _GNU_SOURCE */
 
 #include "cli/doctor/doctor.h"
@@ -24,7 +24,8 @@ static void check_resolved(struct doctor *d)
         return;
     }
     doctor_advise(d, "resolved");
-    doctor_say(d, why.code == ERR_NOTFOUND ? DOCTOR_WRONG : DOCTOR_WARNING, /* DNSStubListener=no: nobody can ask it */
+    /* A missing response is only a warning, because DNSStubListener=no disables the stub resolver. */
+    doctor_say(d, why.code == ERR_NOTFOUND ? DOCTOR_WRONG : DOCTOR_WARNING,
                "the `resolve` module bypasses resolv.conf and uses systemd-resolved, which cannot resolve %s: %s",
                d->domain, why.text);
 }
@@ -93,7 +94,7 @@ void doctor_hosts(struct doctor *d)
 
 /* ── resolv.conf ── */
 
-/* A resolver of this host should ask rollcalld for the domain. */
+/* Identifies the local resolver and advises how to make it forward the service domain to rollcalld. */
 static void advise_program(struct doctor *d, const char *server)
 {
     static const struct {
@@ -127,12 +128,12 @@ void doctor_find_upstreams(struct doctor *d, char out[DOCTOR_LISTEN_MAX])
         const char *server = d->resolv.servers[i];
         snprintf(upstream, sizeof(upstream), strchr(server, ':') != NULL ? "address=[%s]:53," : "address=%s:53,",
                  server);
-        if (strstr(info, upstream) != NULL) /* and not rollcalld itself */
+        if (strstr(info, upstream) != NULL) /* only active upstreams, which excludes rollcalld itself */
             len += (size_t)snprintf(out + len, DOCTOR_LISTEN_MAX - len, "%s%s", len > 0 ? ", " : "", server);
     }
 }
 
-/* resolv.conf should name rollcalld alone; a finding of its own says what that needs first. */
+/* Advises naming only rollcalld in resolv.conf. A separate warning comes first if that would remove its upstreams. */
 static void advise_alone(struct doctor *d)
 {
     char upstreams[DOCTOR_LISTEN_MAX];
@@ -147,7 +148,7 @@ static void advise_alone(struct doctor *d)
     doctor_advise(d, d->resolv.is_of_networkmanager ? "networkmanager" : "resolv");
 }
 
-/* For whoever decides what this name server knows; `why` it does not know the domain. */
+/* Chooses the advice for a name server that failed to resolve the service domain with the error `cause`. */
 static void advise_for(struct doctor *d, const char *server, const struct err *why)
 {
     if (strcmp(server, RESOLVED_STUB) == 0)
@@ -155,7 +156,7 @@ static void advise_for(struct doctor *d, const char *server, const struct err *w
     else if (doctor_is_loopback(server) && why->code == ERR_NOTFOUND)
         advise_program(d, server);
     else if (strcmp(d->port, "53") != 0)
-        doctor_advise_listen(d, d->address); /* resolv.conf knows no ports */
+        doctor_advise_listen(d, d->address); /* resolv.conf supports only port 53 */
     else
         advise_alone(d);
 }
@@ -220,7 +221,7 @@ void doctor_resolv(struct doctor *d)
 
 /* ── nscd ── */
 
-/* "enable-cache hosts no" */
+/* Returns true if nscd.conf has "enable-cache hosts yes". */
 static bool keeps_hosts(const struct doctor *d)
 {
     char text[DOCTOR_FILE_MAX], word[8], *rest = NULL;

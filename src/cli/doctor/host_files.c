@@ -1,8 +1,8 @@
 /* Follows the rules of glibc: a failed lookup continues with the next module unless an action ends it, and a module
  * that does not handle the name is "unavailable".
  *
- * nss-mdns asks the neighbours for names under .local. Its modules called `minimal` take only those of two labels, so
- * that web.service.local is left to DNS; the others take them all. */
+ * nss-mdns resolves names under .local with multicast DNS. Its `minimal` modules handle only names with two labels and
+ * leave web.service.local to DNS. The other variants handle all .local names. */
 #include "config.h" /* _GNU_SOURCE */
 
 #include "cli/doctor/host_files.h"
@@ -24,7 +24,7 @@ static bool is_for_neighbours(const char *name, bool is_minimal)
     return len > 6 && strcasecmp(name + len - 6, ".local") == 0 && (!is_minimal || labels == 2);
 }
 
-/* What a module says of a name that only DNS knows. */
+/* Predicts the status that an NSS module returns for a name that exists only in DNS. */
 static enum status module_status(const char *module, const struct hosts_question *q)
 {
     if (strcmp(module, "dns") == 0)
@@ -38,7 +38,7 @@ static enum status module_status(const char *module, const struct hosts_question
     return NOTFOUND;
 }
 
-/* "[NOTFOUND=return]", "[!UNAVAIL=return SUCCESS=continue]" behind a module: does the search end there? */
+/* Returns true if a module's actions, such as "[NOTFOUND=return]", end the lookup for this status. */
 static bool is_end(char *actions, enum status status)
 {
     bool ends = status == SUCCESS;
@@ -82,7 +82,7 @@ static void follow(char *at, const struct hosts_question *q, struct hosts_path *
 
 void hosts_path_find(char *text, const struct hosts_question *q, struct hosts_path *out)
 {
-    char *lines = NULL, fallback[] = "files dns"; /* where the file has no such line */
+    char *lines = NULL, fallback[] = "files dns"; /* used if the file has no `hosts:` line */
     *out = (struct hosts_path){.end = HOSTS_NOBODY};
     for (char *line = strtok_r(text, "\n", &lines); line != NULL; line = strtok_r(NULL, "\n", &lines)) {
         line += strspn(line, BLANKS);

@@ -1,5 +1,5 @@
-/* The real thing: a child asks the C library, as every program does, and is ended if that takes too long. What it is
- * told must be what the server says. */
+/* The end-to-end check. A child process calls getaddrinfo, as an application would, and is killed on timeout. The
+ * result must agree with the server's response. */
 #include "config.h" /* _GNU_SOURCE */
 
 #include "cli/doctor/doctor.h"
@@ -16,9 +16,9 @@
 
 #include "base/io/clock.h"
 
-/* ── the C library ── */
+/* ── lookup through libc ── */
 
-/* In the child: a line for each address, or what is wrong behind a '!'. */
+/* Runs in the child. Writes one address per line to `fd`, or '!' followed by an error message. */
 static _Noreturn void look_up(const char *name, int fd)
 {
     const struct addrinfo hints = {.ai_socktype = SOCK_STREAM};
@@ -71,9 +71,9 @@ static void ask_library(const struct doctor *d, const char *name, struct buf *ou
     }
 }
 
-/* ── the server ── */
+/* ── lookup at the server ── */
 
-/* All addresses of the name, over TCP, where answers are whole; and why there are none. */
+/* Fetches all addresses of the name, over TCP to avoid truncation. `reason` explains an empty result. */
 static void ask_server(const struct doctor *d, struct buf *out, char why[DOCTOR_NAME_MAX])
 {
     static const uint16_t types[] = {DNS_SRV, DNS_A, DNS_AAAA};
@@ -92,7 +92,7 @@ static void ask_server(const struct doctor *d, struct buf *out, char why[DOCTOR_
     }
 }
 
-/* A line for each address: "10.0.0.1,2001:db8::1" has two. */
+/* Appends one address per line, splitting pairs such as "10.0.0.1,2001:db8::1". */
 static void add_addresses(const struct reply *r, struct buf *out)
 {
     for (const char *at = r != NULL && r->type == REPLY_TEXT ? r->text : NULL; at != NULL; at = strchr(at, ',')) {
@@ -103,8 +103,8 @@ static void add_addresses(const struct reply *r, struct buf *out)
         add_addresses(&r->items[i], out);
 }
 
-/* Clients of other regions are told of other instances, and a resolver between may be one of them: whoever is served
- * will do. */
+/* Accepts the address of every served instance. An intermediate resolver may be in another region and therefore receive
+ * different instances than this host does. */
 static void add_served(const struct doctor *d, struct buf *known)
 {
     static const char *const fields[] = {"address", "resolved", "region_addresses"};
@@ -112,9 +112,9 @@ static void add_served(const struct doctor *d, struct buf *known)
     struct client c;
     struct reply list = {.type = REPLY_NULL};
     if (d->info.len == 0)
-        return; /* --dns */
+        return; /* only DNS is available, as with --dns */
     snprintf(name, sizeof(name), "%.*s", (int)(strlen(d->service) - strlen(d->domain) - 1), d->service);
-    const char *dot = strrchr(name, '.'); /* behind a tag */
+    const char *dot = strrchr(name, '.'); /* skips a leading tag label */
     client_init(&c, &d->cli->client);
     if (client_open(&c, NULL) == 0 &&
         client_call(&c, (const char *const[]){"LIST", dot != NULL ? dot + 1 : name}, 2, &list, NULL) == 0) {
@@ -127,7 +127,7 @@ static void add_served(const struct doctor *d, struct buf *known)
     client_close(&c);
 }
 
-/* The first of the lines that the server does not have; NULL: it has them all. Cuts `lines`. */
+/* Returns the first line that is not in `expected`, or NULL. Modifies `lines`. */
 static const char *find_stranger(char *lines, struct buf *known)
 {
     char *rest = NULL, line[NI_MAXHOST + 2];
@@ -139,9 +139,10 @@ static const char *find_stranger(char *lines, struct buf *known)
     return NULL;
 }
 
-/* ── the comparison ── */
+/* ── comparison ── */
 
-/* `is_short`: "web", which only a search list completes; not every host wants one. */
+/* Resolves a name through libc and reports the result. A short name such as "web" needs a search list, which is
+ * optional, so its failure is only a warning. */
 static bool is_found(struct doctor *d, const char *name, struct buf *known, bool is_short)
 {
     enum doctor_state if_not = is_short ? DOCTOR_WARNING : DOCTOR_WRONG;
@@ -168,7 +169,7 @@ void doctor_lookup(struct doctor *d)
     struct buf known;
     char why[DOCTOR_NAME_MAX];
     if (d->root[0] != '\0')
-        return; /* the library reads this host's files */
+        return; /* libc would ignore --root and read this host's files */
     if (d->service[0] == '\0') {
         doctor_say(
             d, DOCTOR_WARNING,
@@ -178,7 +179,7 @@ void doctor_lookup(struct doctor *d)
     ask_server(d, &known, why);
     if (known.len <= 1) {
         int len = (int)(strlen(d->service) - strlen(d->domain) - 1);
-        bool is_service = memchr(d->service, '.', (size_t)len) == NULL; /* else it is a tag's, or another cluster's */
+        bool is_service = memchr(d->service, '.', (size_t)len) == NULL; /* not a tag or remote cluster name */
         buf_printf(&d->advice, "# Then: rollcall ls%s%.*s\n", is_service ? " " : "", is_service ? len : 0, d->service);
         doctor_say(d, DOCTOR_WRONG, "rollcalld has no address for %s: %s", d->service, why);
     } else {

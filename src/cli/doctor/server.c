@@ -1,4 +1,4 @@
-/* The server and what stands behind it: the part of a lookup that is the same for every host. */
+/* Checks of the server side of a lookup: rollcalld, its upstreams and etcd. */
 #include "cli/doctor/doctor.h"
 
 #include <stdio.h>
@@ -9,7 +9,7 @@
 #include "cli/cluster_status.h"
 #include "cli/origin.h"
 
-/* ── its own words ── */
+/* ── server discovery through INFO ── */
 
 static bool is_under(const char *name, const char *domain)
 {
@@ -17,7 +17,7 @@ static bool is_under(const char *name, const char *domain)
     return len > end && strcasecmp(name + len - end, domain) == 0 && name[len - end - 1] == '.';
 }
 
-/* Of the server's domains `told`, or the one that the wanted name is in, or its first one. */
+/* Selects one of the server's domains: `preferred`, else the one containing the requested name, else the first. */
 static void find_domain(struct doctor *d, const char *told, char out[DOCTOR_NAME_MAX])
 {
     char row[32], domain[DOCTOR_NAME_MAX] = "";
@@ -32,20 +32,21 @@ static void find_domain(struct doctor *d, const char *told, char out[DOCTOR_NAME
 
 static void choose_domain(struct doctor *d)
 {
-    if (d->domain[0] == '\0') /* --domain */
+    if (d->domain[0] == '\0') /* not set by --domain */
         find_domain(d, "", d->domain);
     if (d->domain[0] == '\0')
         strcpy(d->domain, "service.local");
 }
 
-/* Of the addresses that it answers on the first one that this host reaches, if there is one on port 53: resolv.conf
- * knows no ports. A wildcard is the address at which we have found the server. */
+/* Selects the first DNS listener that this host can reach, preferring port 53, which resolv.conf requires. A wildcard
+ * address is replaced by the address of the protocol connection. */
 static void choose_address(struct doctor *d, const struct client *c)
 {
     char list[DOCTOR_LISTEN_MAX], host[CLIENT_ADDRESS_MAX], port[DOCTOR_PORT_MAX], own[CLIENT_ADDRESS_MAX];
     client_server_address(c, d->server);
     client_own_address(c, own);
-    d->is_own_host = strcmp(d->server, own) == 0 || doctor_is_loopback(d->server); /* 127.0.0.1 speaks to 127.0.1.1 */
+    /* Loopback addresses may differ, for example 127.0.0.1 and 127.0.1.1. */
+    d->is_own_host = strcmp(d->server, own) == 0 || doctor_is_loopback(d->server);
     origin_find_line(buf_cstr(&d->info), "dns_listen", list, sizeof(list));
     for (const char *at = list; *at != '\0'; at += strcspn(at, ","), at += *at == ',') {
         if (!doctor_split_address(at, strcspn(at, ","), host, port))
@@ -61,15 +62,15 @@ static void choose_address(struct doctor *d, const struct client *c)
     }
 }
 
-/* "web" or "web.service.local". */
+/* Sets d->service to `name`, appending the service domain if it is missing. */
 static void set_service(struct doctor *d, const char *name)
 {
     int len = snprintf(d->service, sizeof(d->service), is_under(name, d->domain) ? "%s" : "%s.%s", name, d->domain);
     if ((size_t)len >= sizeof(d->service))
-        d->service[0] = '\0'; /* no name is so long */
+        d->service[0] = '\0'; /* too long for a DNS name */
 }
 
-/* The service with most instances in its answers: it has the largest answer. */
+/* Selects the service with the most served instances, because it has the largest DNS response. */
 static void choose_service(struct doctor *d, struct client *c)
 {
     struct reply list;
@@ -106,7 +107,7 @@ int doctor_find_server(struct doctor *d, struct err *e)
 {
     struct client c;
     client_init(&c, &d->cli->client);
-    bool is_told = d->address[0] != '\0'; /* --dns */
+    bool is_told = d->address[0] != '\0'; /* set by --dns */
     int rc = is_told ? 0 : ask_info(&c, &d->info, e);
     choose_domain(d);
     if (rc == 0 && !is_told)
@@ -119,7 +120,7 @@ int doctor_find_server(struct doctor *d, struct err *e)
     return rc;
 }
 
-/* -s may be wrong, and a host of clients has no server but a resolv.conf that names one. */
+/* Searches the host's name servers for rollcalld, in case -s is incorrect or this host is only a DNS client. */
 static bool find_by_dns(struct doctor *d)
 {
     char program[DOCTOR_NAME_MAX];
@@ -136,7 +137,7 @@ static bool find_by_dns(struct doctor *d)
     return false;
 }
 
-/* A resolver of this host has the port that rollcalld wants unless it is told otherwise: then it does not start. */
+/* Warns if another resolver occupies 127.0.0.1:53, which prevents rollcalld from starting with its defaults. */
 static void check_port(struct doctor *d)
 {
     struct dns_response r;
@@ -214,7 +215,7 @@ static void say_not_answered(struct doctor *d, const struct err *why)
     }
 }
 
-/* The largest answer that there is, if the question is for it. */
+/* Sends a query padded to `size`, for SRV if possible to get a large response. Returns true if a response arrives. */
 static bool passes(const struct doctor *d, bool is_tcp, uint16_t size, size_t *len, struct err *why)
 {
     const struct dns_query q = {.name = d->service[0] != '\0' ? d->service : d->domain,
@@ -229,14 +230,14 @@ static bool passes(const struct doctor *d, bool is_tcp, uint16_t size, size_t *l
     return true;
 }
 
-/* An answer is as large as the registry makes it, so the question is padded, too: both take the same way. */
+/* The response size depends on the registry, so the path MTU is tested with a padded query, too. */
 void doctor_dns(struct doctor *d)
 {
     struct err why = {.code = 0};
     size_t len;
     if (!doctor_knows_domain(d, NULL, &why)) {
         say_not_answered(d, &why);
-        d->address[0] = '\0'; /* nothing to compare others with */
+        d->address[0] = '\0'; /* skips the later checks that need the server */
     } else if (!passes(d, true, 0, &len, &why)) {
         buf_printf(&d->advice,
                    "Allow TCP traffic to port %s of %s in all firewalls on the path; large responses require TCP.\n",
@@ -255,7 +256,7 @@ void doctor_dns(struct doctor *d)
     }
 }
 
-/* Upstreams of closed networks may know nothing of the root: what they say proves little. */
+/* A failed root NS query is only a warning, because upstreams in isolated networks may not serve the root zone. */
 static void say_not_told(struct doctor *d, const char *what)
 {
     buf_printf(&d->advice, "# Then: rollcall status forward\n");
@@ -292,7 +293,7 @@ void doctor_outside(struct doctor *d)
     for (size_t i = 0; i < d->resolv.n_servers && i < RESOLV_SERVERS_USED; i++) {
         doctor_find_program(d, d->resolv.servers[i], program);
         if (strncmp(program, "rollcall", 8) != 0)
-            return; /* somebody else sees to the other names */
+            return; /* another name server handles out-of-zone names */
     }
     if (doctor_ask(d, q, &r, &e) != 0) {
         say_not_told(d, e.text);
@@ -314,7 +315,7 @@ static void warn(void *arg, const char *text)
     doctor_say(arg, DOCTOR_WARNING, "%s", text);
 }
 
-/* What others have in etcd, and look for there. */
+/* Warns if the import from etcd or the export to etcd has stalled. */
 static void check_exchange(struct doctor *d)
 {
     static const struct {

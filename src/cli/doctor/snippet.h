@@ -1,9 +1,9 @@
-/* Files that make a host's resolver ask rollcalld: those of contrib/resolver, and short ones of the same form.
+/* Configuration snippets that point a host's resolver at rollcalld: the files in contrib/resolver, and generated advice
+ * in the same format.
  *
- * They begin with "# File: PATH" and "# Then: COMMAND", or with one of these; between them "# With: ..." may say what
- * the server's configuration needs, which the doctor finds out by itself. They say service.local, 127.0.0.1, with or
- * without a port, and /etc/rollcall/rollcalld.conf where the domain, the server's address and its configuration belong.
- */
+ * A snippet starts with "# File: PATH", "# Then: COMMAND" or both. An optional "# With: ..." line between them names
+ * required server settings; the doctor omits it, because it checks those itself. The strings service.local, 127.0.0.1
+ * (with an optional port) and /etc/rollcall/rollcalld.conf are placeholders for the actual values. */
 #ifndef CLI_DOCTOR_SNIPPET_H
 #define CLI_DOCTOR_SNIPPET_H
 
@@ -11,21 +11,21 @@
 
 struct snippet_values {
     const char *domain, *address, *port;
-    const char *config; /* the server's configuration file */
+    const char *config; /* path of the server's configuration file */
 };
 
-/* "unbound": the file's name before its dot. Appends the text; false: there is none. */
+/* Appends the snippet with this file name, without extension (for example "unbound"). Returns false if unknown. */
 bool snippet_find(const char *name, struct buf *out);
-/* "bind, coredns, ..." */
+/* Appends the names of all snippets, separated by commas. */
 void snippet_names(struct buf *out);
-/* Appends `text` with the values in their places. */
+/* Appends `text`, replacing its placeholders with the values in `v`. */
 void snippet_fill(const char *text, const struct snippet_values *v, struct buf *out);
 
 struct snippet {
-    const char *file, *command; /* NULL: none */
-    const char *lines;          /* the rest; "": none */
+    const char *file, *command; /* from the "File:" and "Then:" lines; NULL if absent */
+    const char *lines;          /* the text after the header lines; may be empty */
 };
-/* The parts of a text, which is cut for that. */
+/* Splits a snippet in place into its header values and body. `out` points into `text`. */
 void snippet_split(char *text, struct snippet *out);
 
 #endif

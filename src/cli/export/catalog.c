@@ -1,11 +1,8 @@
-/* Reads the registry by LIST.
+/* Lists the service names, then sends a LIST for each. The requests are pipelined, so that round trips do not dominate
+ * with many small services. Each instance is converted to an instance spec, and its reply is freed immediately.
  *
- * The happy path: the names of all services, an item at a time; then a LIST for each, some at once on the way, so that
- * a registry of many small services is not read at the pace of round trips. Each instance becomes a description, as it
- * would be in the server; its reply is forgotten.
- *
- * What can go wrong: the registry changes meanwhile; then each service is as it was when its turn came. The server is
- * none of ours, or of another version: what is no description ends the reading, with the server's name for it. */
+ * The result is not a snapshot across services: each reflects the time at which it was read. An invalid instance, for
+ * example from an incompatible server, aborts the read with an error that names it. */
 #include "cli/export/catalog.h"
 
 #include <inttypes.h>
@@ -15,20 +12,20 @@
 
 #include "base/array.h"
 
-#define AT_ONCE   64   /* LISTs on their way: their replies are long, their requests fit into any socket's buffer */
-#define PARTS_MAX 1024 /* tags, or others, of an instance: no REGISTER has more words */
+#define AT_ONCE   64   /* pipelined LIST requests; few enough to fit into any socket buffer */
+#define PARTS_MAX 1024 /* items per list attribute; a REGISTER cannot have more arguments */
 #define NUMBER    24
 
-/* ── an instance ── */
+/* ── parsing an instance ── */
 
-/* A description's parts while they are collected; they point into the reply. */
+/* Scratch space for building an instance spec. The string pointers refer to the reply or to this struct. */
 struct parts {
     struct description_input in;
     const char *tags[PARTS_MAX], *checks[PARTS_MAX];
     struct meta meta[PARTS_MAX];
     struct port_input ports[PARTS_MAX];
     struct region_input region_addresses[PARTS_MAX];
-    char numbers[PARTS_MAX][NUMBER]; /* of the ports */
+    char numbers[PARTS_MAX][NUMBER]; /* formatted numbers of the named ports */
     char port[NUMBER], values[N_REGISTER_OPTIONS][NUMBER];
     char address[ADDRESS_TEXT_MAX];
 };
@@ -59,7 +56,7 @@ static void collect_ports(struct parts *p, const struct reply *list)
     }
 }
 
-/* A check of the service's section is the server's business, not the instance's. */
+/* Skips checks inherited from a [service NAME] section, because they are server configuration. */
 static void collect_checks(struct parts *p, const struct reply *list)
 {
     for (size_t i = 0; i < list->n && p->in.n_checks < PARTS_MAX; i++) {
@@ -107,7 +104,7 @@ static const char *first_with(const struct reply *list, bool has_colon)
     return "";
 }
 
-/* What the name of its host stands for, as v4,v6. */
+/* Formats the first IPv4 and the first IPv6 address of a resolved host name as "v4,v6". */
 static const char *resolved_address(const struct reply *list, char out[ADDRESS_TEXT_MAX])
 {
     const char *v4 = first_with(list, false), *v6 = first_with(list, true);
@@ -157,7 +154,7 @@ int catalog_parse(const struct reply *map, bool is_by_address, struct catalog_in
     return 0;
 }
 
-/* ── a service ── */
+/* ── reading a service ── */
 
 struct collection {
     struct catalog_instance *items;
@@ -194,7 +191,7 @@ static int compare_ids(const void *a, const void *b)
     return strcmp(label_fold(x->desc->id, one), label_fold(y->desc->id, other));
 }
 
-/* The reply to a LIST, other than what is in it: an error, or no list at all. */
+/* Frees the header of a LIST reply. Returns an error unless it was a list. */
 static int check_list(struct reply *r, struct err *e)
 {
     int rc = r->type == REPLY_LIST ? 0
@@ -210,7 +207,7 @@ static int take_instance(const struct reply *item, const char *service, const st
 {
     struct err why = {.code = 0};
     struct catalog_instance i;
-    if (item->type == REPLY_NULL) /* gone before its turn */
+    if (item->type == REPLY_NULL) /* removed while the server was streaming the list */
         return 0;
     const struct reply *resolved = reply_field(item, "resolved");
     if (reader->is_by_address && resolved != NULL && resolved->n == 0)
@@ -254,7 +251,7 @@ static int take_service(struct client *c, const char *name, const struct catalog
     return reader->take(reader->arg, &s, e);
 }
 
-/* ── names ── */
+/* ── service names ── */
 
 struct name_list {
     char **items;
@@ -313,7 +310,7 @@ static int read_names(struct client *c, struct name_list *names, struct err *e)
     return rc;
 }
 
-/* In the order of comparison, each once. */
+/* Sorts by normalized name and removes duplicates. */
 static void names_sort(struct name_list *names)
 {
     size_t kept = 0;
@@ -327,7 +324,7 @@ static void names_sort(struct name_list *names)
     names->n = kept;
 }
 
-/* ── all of them ── */
+/* ── reading all services ── */
 
 static int read_services(struct client *c, const struct name_list *names, const struct catalog_reader *reader,
                          struct err *e)

@@ -1,9 +1,7 @@
-/* What is registered, as the server's LIST has it, one service after another, so that a large registry is never held
- * whole.
+/* Reads the registry with LIST, one service at a time, so that a large registry is never in memory all at once.
  *
- * Everything that comes out is checked as the server checks what goes in: names are labels, addresses are addresses. So
- * who writes them into a file of some other program need not fear what they are made of; metadata and tags that are no
- * labels are the exception. */
+ * Each instance is validated like a registration. Names and addresses can therefore be written to another program's
+ * configuration without escaping. Metadata, and tags that are not DNS labels, still need escaping. */
 #ifndef CLI_EXPORT_CATALOG_H
 #define CLI_EXPORT_CATALOG_H
 
@@ -15,35 +13,35 @@
 #include "registry/registry.h"
 
 struct catalog_instance {
-    struct description *desc; /* owned; checks are its own only, not those of its service's section */
+    struct description *desc; /* owned; excludes checks inherited from a [service NAME] section */
     enum instance_state state;
-    bool is_served; /* in the answers of its service */
+    bool is_served; /* included in the service's DNS responses */
 };
 
 struct catalog_service {
-    const char *name;                         /* as asked for, or else as shown */
-    const char *folded;                       /* as compared */
-    const struct catalog_instance *instances; /* by id */
+    const char *name;                         /* spelled as the caller requested it, or else as the server lists it */
+    const char *folded;                       /* the name normalized with label_fold */
+    const struct catalog_instance *instances; /* sorted by ID */
     size_t n;
 };
 
 struct catalog_reader {
-    /* Who is registered by the name of a host comes with what that stands for, the first address of each family; not at
-     * all while it stands for nothing. */
+    /* Replace each host name with its first IPv4 and IPv6 address, and omit instances whose host is unresolved. */
     bool is_by_address;
-    bool (*wants)(void *arg, const struct catalog_instance *i);             /* false: it is left out */
-    int (*take)(void *arg, const struct catalog_service *s, struct err *e); /* valid during the call; not 0 ends */
+    bool (*wants)(void *arg, const struct catalog_instance *i); /* returns false to omit the instance */
+    /* Called for each service; `s` is valid only during the call. A nonzero result aborts the read. */
+    int (*take)(void *arg, const struct catalog_service *s, struct err *e);
     void *arg;
 };
 
-/* Reads the services of these names, a service that is not there as one without instances; or, with `n_names` 0, all of
- * them. Each once, in the order of names. On an error the connection is closed. ERR_IO and ERR_FORMAT as client_call;
- * ERR_UNAVAILABLE: the server refused, or says what we cannot read; ERR_NOMEM; what `take` returned. */
+/* Reads the named services, or all if n_names is 0, sorted and without duplicates. An unknown service has no instances.
+ * An error closes the connection. Returns 0, an error from client_call or on_service, ERR_NOAUTH or ERR_UNAVAILABLE if
+ * the server rejects a request, ERR_FORMAT for invalid data, or ERR_NOMEM. */
 int catalog_read(struct client *c, const char *const *names, size_t n_names, const struct catalog_reader *reader,
                  struct err *e) MUST_CHECK;
 
-/* The instance in a map of LIST's, by address as above or as it was registered. ERR_FORMAT: it is none that we know.
- * ERR_NOMEM. */
+/* Parses one instance of a LIST reply; see catalog_reader for `resolves_hosts`. The caller owns out->desc. Returns 0,
+ * ERR_FORMAT for an invalid instance, or ERR_NOMEM. */
 int catalog_parse(const struct reply *map, bool is_by_address, struct catalog_instance *out, struct err *e) MUST_CHECK;
 
 #endif

@@ -1,7 +1,6 @@
-/* Writes one file of an export: services in, text out, --min-instances between them.
+/* Writes one export: reads the services, formats them and enforces --min-instances.
  *
- * What can go wrong: the server goes while it is read, the disk is full, too few instances are left. Then the file
- * stays as it was. */
+ * The existing file is left unchanged if the connection fails, the disk is full or too few instances remain. */
 #include "cli/export/export.h"
 
 #include <signal.h>
@@ -15,9 +14,9 @@
 #include "cli/screen.h"
 #include "cli/signals.h"
 
-#define COMMAND_MAX_MS 60000 /* then it is killed: the file would not be kept current any more */
+#define COMMAND_MAX_MS 60000 /* the command is killed after this time, because it blocks further exports */
 
-/* ── what goes in ── */
+/* ── selecting and counting instances ── */
 
 struct writing {
     struct export *x;
@@ -74,9 +73,9 @@ static int take_service(void *arg, const struct catalog_service *s, struct err *
     return 0;
 }
 
-/* ── what is said ── */
+/* ── messages ── */
 
-/* Warnings are said when they are others than the last time. */
+/* Prints the warnings unless they are identical to those of the previous export. */
 static void say_warnings(struct writing *w)
 {
     struct buf *last = &w->x->warned;
@@ -143,7 +142,7 @@ static bool has_enough(const struct writing *w)
     return true;
 }
 
-/* ── one file ── */
+/* ── writing the file ── */
 
 static int write_text(struct writing *w, struct client *c, struct err *e)
 {
@@ -154,7 +153,7 @@ static int write_text(struct writing *w, struct client *c, struct err *e)
     int rc = catalog_read(c, w->x->names, w->x->n_names, &reader, e);
     if (rc != 0)
         return rc;
-    screen_progress(w->x->expected, w->x->expected); /* some may have come or gone meanwhile */
+    screen_progress(w->x->expected, w->x->expected); /* finish the display even if the actual count differs */
     if (format->end != NULL)
         format->end(&w->run);
     output_write(&w->output, w->text.data, w->text.len);
@@ -199,7 +198,7 @@ int export_write(struct export *x, struct client *c, enum export_outcome *outcom
     return rc;
 }
 
-/* ── the command ── */
+/* ── post-export command ── */
 
 static bool is_end(int number)
 {

@@ -1,4 +1,4 @@
-/* What `rollcall export` was asked for, and one file of it. */
+/* The settings of `rollcall export`, and the functions that write its output. */
 #ifndef CLI_EXPORT_EXPORT_H
 #define CLI_EXPORT_EXPORT_H
 
@@ -13,9 +13,9 @@
 
 #define EXPORT_MINIMUMS_MAX 64
 
-/* --min-instances */
+/* One --min-instances requirement. */
 struct export_minimum {
-    const char *service; /* NULL: all of the file */
+    const char *service; /* the service to count, or NULL to count all exported services */
     uint64_t wanted;
 };
 
@@ -24,31 +24,31 @@ struct export
     struct cli *cli;
     const struct format *format;
     struct format_options options;
-    const char *tag;  /* NULL: any */
-    bool is_all;      /* instances in every state */
-    const char *path; /* NULL: standard output */
+    const char *tag;  /* export only instances with this tag; NULL disables the filter */
+    bool is_all;      /* --all: include instances that are not served */
+    const char *path; /* output file, or NULL for standard output */
     const char *const *names;
-    size_t n_names; /* 0: every service */
+    size_t n_names; /* number of services in `names`; 0 exports all services */
     struct export_minimum minimums[EXPORT_MINIMUMS_MAX];
     size_t n_minimums;
-    bool wants_any;    /* write nothing if nobody is registered, in whatever state */
-    uint64_t expected; /* instances, for the progress; 0: none is shown */
-    char **command;    /* what to run when the file has another text, ends with NULL; NULL: nothing */
+    bool wants_any;    /* write nothing if there are no instances in any state */
+    uint64_t expected; /* instance total for the progress display; 0 disables it */
+    char **command;    /* NULL-terminated argv to run after the file changes, or NULL */
     bool is_watch;
     uint32_t interval_ms;
-    struct buf warned; /* the warnings that were said last: they are said once, */
-    bool said_too_few; /* as this is */
+    struct buf warned; /* the warnings printed last, to avoid repeating them */
+    bool said_too_few; /* the current --min-instances violation has already been printed */
 };
 
 enum export_outcome { EXPORT_WRITTEN, EXPORT_UNCHANGED, EXPORT_TOO_FEW };
 
-/* Reads the registry over the open connection and replaces the file. EXPORT_TOO_FEW is said, and so are warnings.
- * ERR_IO and others of catalog_read and output_commit: nothing was written. */
+/* Reads the registry over an open connection and replaces the file. Prints warnings and the reason for EXPORT_TOO_FEW.
+ * Returns 0, or an error from catalog_read or output_commit. */
 int export_write(struct export *x, struct client *c, enum export_outcome *outcome, struct err *e) MUST_CHECK;
-/* Runs the command, if there is one, and waits for its end. SIGTERM and its like end it, and are returned; 0: none
- * came. *status is the command's. Signals are blocked (signals_block). */
+/* Runs x->command, if set, waits for it and stores its exit status in *status. Forwards a termination signal to the
+ * command and returns that signal, or 0 if none arrived. Call signals_block first. */
 int export_command(const struct export *x, int *status);
-/* --watch: until a signal. CLI_OK, or a status that is said. */
+/* Implements --watch until a termination signal arrives. Prints any error and returns the exit status. */
 int export_follow(struct export *x);
 
 #endif

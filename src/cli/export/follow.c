@@ -1,14 +1,12 @@
-/* Keeps a file current: `rollcall export --watch`.
+/* Keeps a file up to date for `rollcall export --watch`.
  *
- * The happy path: one connection watches from the revision that INFO tells, so that no snapshot is sent; another reads
- * the registry and writes the file. A change makes the file old; it is written again when the interval since the last
- * time is over, once for all changes until then. A guard that ends, and a service that a reload adds, change no
- * instance: INFO shows them, and is asked when nothing happens.
+ * One connection runs WATCH from the revision in INFO, which avoids a snapshot. A second one reads the registry. A
+ * change marks the file stale, and it is rewritten at most once per --interval. WATCH reports neither the end of
+ * protection mode nor a service added by a reload, so the client also polls INFO when idle.
  *
- * What can go wrong: the server goes, or does not even answer INFO. Then the file stays, the connection is made again
- * after a pause that grows, and the file is written anew, since changes may have been missed.
- * Too few instances, a full disk: the file stays, that is said once, and the next change or the next pause tries
- * again. */
+ * If the connection fails or INFO times out, the file is kept. The client reconnects with backoff and rewrites the
+ * file, because it may have missed changes. Too few instances or a write error are reported once and retried after the
+ * next change or a delay, respectively. */
 #include <poll.h>
 #include <signal.h>
 #include <stdio.h>
@@ -21,10 +19,10 @@
 #include "cli/export/export.h"
 #include "cli/signals.h"
 
-#define RETRY_INTERVALS 5 /* before a file that could not be written is tried again */
-#define SILENCES        2 /* times the timeout of a request: then the server is asked what is new */
+#define RETRY_INTERVALS 5 /* multiples of --interval to wait after a failed write */
+#define SILENCES        2 /* poll INFO after being idle for this many multiples of --timeout */
 
-/* What changes the file without a frame, as INFO has it. */
+/* INFO fields that reveal changes for which WATCH sends no frame. */
 struct info_counters {
     uint64_t services, guards, guards_total;
 };
@@ -32,27 +30,27 @@ struct info_counters {
 struct follower {
     struct export *x;
     struct client watch, read;
-    struct info_counters figures; /* when INFO was last asked */
+    struct info_counters figures; /* values from the last INFO reply */
     struct backoff backoff;
     int signal_fd;
-    uint64_t written_ms; /* clock_mono_ms of the last time the file was written, or tried */
-    bool is_old;         /* something has changed since */
+    uint64_t written_ms; /* clock_mono_ms of the last attempt to write the file */
+    bool is_old;         /* the registry has changed since the file was written */
     bool was_failed;
-    bool has_ended; /* a signal has come */
+    bool has_ended; /* a termination signal has arrived */
 };
 
-/* ── the connections ── */
+/* ── connections ── */
 
 static const char *const ask_info[] = {"INFO", "registry"};
 
-/* The digits behind "\nNAME:"; none if there is no such line. */
+/* Returns the text after `line` (such as "\nservices:") in an INFO reply, or "" if the field is missing. */
 static const char *info_digits(const char *text, const char *line)
 {
     const char *at = strstr(text, line);
     return at != NULL ? at + strlen(line) : "";
 }
 
-/* True if they are others than the last time. */
+/* Updates the counters from an INFO reply. Returns true if any has changed. */
 static bool take_figures(struct follower *f, const char *text)
 {
     const struct info_counters was = f->figures;
@@ -109,14 +107,14 @@ static int begin_watch(struct follower *f, struct err *e)
 
 /* ── waiting ── */
 
-/* Takes a signal that waits. */
+/* Consumes one pending signal without blocking. */
 static void take_signal(struct follower *f)
 {
     int number = signals_wait(0);
     f->has_ended |= number == SIGTERM || number == SIGINT || number == SIGHUP || number == SIGQUIT;
 }
 
-/* True: the watch has bytes. False: the time has come, or a signal. `fd` -1: only those. */
+/* Returns true if `fd` is readable, or false on timeout or a termination signal. With fd -1, it only sleeps. */
 static bool wait_for(struct follower *f, int fd, uint64_t until_ms)
 {
     while (!f->has_ended) {
@@ -132,8 +130,8 @@ static bool wait_for(struct follower *f, int fd, uint64_t until_ms)
     return false;
 }
 
-/* Takes the frames that come until then, and no others, however fast they come. A change makes the file old, and so do
- * other figures of INFO; other frames only show that the server lives. */
+/* Reads frames until `until_ms`, stopping then even if more keep arriving. A change frame or changed INFO counters mark
+ * the file stale. Any frame clears *is_idle. */
 static int take_frames(struct follower *f, uint64_t until_ms, bool *is_silent, struct err *e)
 {
     struct reply r;
@@ -168,9 +166,9 @@ static int ask_news(struct follower *f, struct err *e)
     return rc;
 }
 
-/* ── the file ── */
+/* ── writing the file ── */
 
-/* Writes the file, unless the server is lost, which is the error. What else can go wrong is said, and tried again
+/* Writes the file. Returns only connection, protocol and authentication errors. Other failures are printed and retried
  * later. */
 static int write_file(struct follower *f, struct err *e)
 {
@@ -195,7 +193,7 @@ static int write_file(struct follower *f, struct err *e)
     return 0;
 }
 
-/* One connection, for as long as it lasts. */
+/* Connects and keeps the file up to date until the connection fails or a signal arrives. */
 static int follow(struct follower *f, struct err *e)
 {
     int rc = begin_watch(f, e);
@@ -228,7 +226,7 @@ int export_follow(struct export *x)
         int rc = follow(&f, &e);
         client_close(&f.watch);
         client_close(&f.read);
-        (void)wait_for(&f, -1, 0); /* a signal may be why a request was cut short */
+        (void)wait_for(&f, -1, 0); /* check whether a signal interrupted the request */
         if (rc == 0 || f.has_ended)
             break;
         if (rc == ERR_BADARG || rc == ERR_NOAUTH)

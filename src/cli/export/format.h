@@ -1,4 +1,4 @@
-/* The formats of `rollcall export`: each turns services into the text of a file. Pure. */
+/* The output formats of `rollcall export`. Each converts services to text and performs no I/O. */
 #ifndef CLI_EXPORT_FORMAT_H
 #define CLI_EXPORT_FORMAT_H
 
@@ -9,59 +9,59 @@
 #include "base/buf.h"
 #include "cli/export/catalog.h"
 
-#define FORMAT_STAMP_WIDTH 10 /* digits of a number of 32 bits */
+#define FORMAT_STAMP_WIDTH 10 /* decimal digits of a 32-bit serial number */
 #define FORMAT_TEXT_MAX    256
 
 struct format_options {
-    const char *domain; /* without a dot at the end */
-    const char *ns;     /* likewise */
+    const char *domain; /* service domain, without a trailing dot */
+    const char *ns;     /* the zone's name server, without a trailing dot */
     uint32_t ttl_s;
-    const char *backup; /* services: the note of a backup, as JSON; NULL: it is none */
-    const char *port;   /* a named port in place of the instance's own; NULL: that */
+    const char *backup; /* JSON backup header for the services format, or NULL */
+    const char *port;   /* named port to export, or NULL for the instance's main port */
 };
 
-/* One file while it is written. `out` may be emptied between calls. */
+/* The state of one output file. The caller may flush and empty `out` between callbacks. */
 struct format_run {
     const struct format_options *options;
     struct buf *out;
-    struct buf *warnings; /* a line for each thing that the file cannot say */
-    size_t n_instances;   /* written so far */
-    bool has_underscore;  /* zone: an address has an owner with one */
-    bool has_stamp;       /* `begin` sets both: the text has a place for a number that grows with each change, */
-    size_t stamp_at;      /* FORMAT_STAMP_WIDTH bytes from its beginning, blank */
+    struct buf *warnings; /* one line for each item that the format cannot represent */
+    size_t n_instances;   /* instances written so far */
+    bool has_underscore;  /* zone format: the owner name of an A or AAAA record contains '_' */
+    bool has_stamp;       /* set by `begin` if it reserved space for a serial number */
+    size_t stamp_at;      /* file offset of the FORMAT_SERIAL_WIDTH spaces reserved for the serial */
 };
 
-/* What a format makes use of; the options of others are refused. */
+/* Flags for the command line options that a format supports. Unsupported options are rejected. */
 enum format_takes { FORMAT_TAKES_DOMAIN = 1, FORMAT_TAKES_ZONE = 2, FORMAT_TAKES_PORT = 4 };
 
 struct format {
     const char *name;
     unsigned takes;
-    bool is_whole; /* has instances in every state; others have the served ones, unless all are asked for */
-    void (*begin)(struct format_run *f); /* NULL: nothing to write */
-    /* May be called with a service without instances. Out of memory: `out` has failed. */
+    bool is_whole; /* exports all instances as registered; other formats export only served ones by default */
+    void (*begin)(struct format_run *f); /* writes the file header; may be NULL */
+    /* Writes one service, which may have no instances. Sets f->out->failed if out of memory. */
     void (*service)(struct format_run *f, const struct catalog_service *s);
     void (*end)(struct format_run *f);
 };
 
 extern const struct format format_services, format_hosts, format_zone, format_prometheus, format_haproxy, format_nginx;
-extern const struct format *const format_table[]; /* ends with NULL */
+extern const struct format *const format_table[]; /* NULL-terminated */
 #define FORMAT_NAMES "services, hosts, zone, prometheus, haproxy or nginx"
-const struct format *format_find(const char *name); /* NULL: there is none */
+const struct format *format_find(const char *name); /* returns NULL for an unknown format */
 
-/* A line of the warnings. */
+/* Appends a line to f->warnings. */
 void format_warn(struct format_run *f, const char *fmt, ...) PRINTF_LIKE(2, 3);
-/* The port of that name, tcp before udp; 0 if it has none. `name` NULL: the instance's own. */
+/* Returns the named port, preferring TCP to UDP, or 0 if there is none. A NULL name selects the main port. */
 uint16_t format_port(const struct description *d, const char *name);
-/* "10.0.0.5:80", "[2001:db8::1]:80": of an instance with both, the IPv4 address, as PICK does. */
+/* Formats "10.0.0.5:80" or "[2001:db8::1]:80" and returns `out`. Prefers IPv4, as the PICK command does. */
 #define FORMAT_ENDPOINT_MAX (ADDRESS_TEXT_MAX + 16)
 char *format_endpoint(const struct description *d, uint16_t port, char out[FORMAT_ENDPOINT_MAX]);
-/* One of the two addresses as text; NULL if it has none of this kind. */
+/* These format the instance's IPv4 or IPv6 address and return `out`, or NULL if it has no such address. */
 char *format_v4(const struct description *d, char out[ADDRESS_TEXT_MAX]);
 char *format_v6(const struct description *d, char out[ADDRESS_TEXT_MAX]);
-/* True if every byte of the text is part of a UTF-8 character. */
+/* Returns true if the string is valid UTF-8. */
 bool format_is_text(const char *text);
-/* `name` in lower case. The same name folded differs where it has a '_'. */
+/* Converts `name` to lower case and returns `out`. Unlike label_fold, it preserves '_'. */
 char *format_lower(const char *name, char out[FORMAT_TEXT_MAX]);
 
 #endif

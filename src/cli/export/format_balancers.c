@@ -1,8 +1,8 @@
-/* Files for load balancers: a `backend` of HAProxy's and an `upstream` of nginx's for each service.
+/* Load balancer formats: an HAProxy `backend` or an nginx `upstream` for each service.
  *
- * Both know weights, and servers that are used only when the others are gone, which is what a priority above the lowest
- * means. A service without anybody to serve stays in the file, because the configuration that names it would be refused
- * without it. Names, addresses and numbers are all that goes in, and they are made of harmless letters. */
+ * Weights are exported, and instances with a priority above the lowest become backup servers. Empty services stay in
+ * the file, because a configuration that refers to them would otherwise be rejected. The output contains only validated
+ * names, addresses and numbers, so it needs no escaping. */
 #include "cli/export/format.h"
 
 #define HAPROXY_WEIGHT_MAX 256
@@ -25,7 +25,7 @@ static void begin(struct format_run *f)
 
 /* ── HAProxy ── */
 
-/* Of the backups or of the others: HAProxy never chooses between the two by weight. */
+/* Returns the largest weight among the backup or the primary servers. HAProxy weights the two groups separately. */
 static uint16_t heaviest(const struct catalog_service *s, uint16_t lowest, bool is_backup)
 {
     uint16_t weight = 1;
@@ -37,7 +37,7 @@ static uint16_t heaviest(const struct catalog_service *s, uint16_t lowest, bool 
     return weight;
 }
 
-/* As it is if all fit, else its share of the largest; never 0, which would take it out. */
+/* Scales a weight down if the largest exceeds HAProxy's limit. Never rounds to 0, which would disable the server. */
 static unsigned haproxy_weight(unsigned weight, unsigned heaviest_weight)
 {
     if (heaviest_weight <= HAPROXY_WEIGHT_MAX)
@@ -68,7 +68,7 @@ const struct format format_haproxy = {
 
 /* ── nginx ── */
 
-/* An upstream needs a server, and one that is not only a backup. */
+/* nginx requires at least one non-backup server in an upstream, so an empty service gets a placeholder. */
 static void nginx_service(struct format_run *f, const struct catalog_service *s)
 {
     uint16_t lowest = lowest_priority(s);

@@ -1,5 +1,5 @@
-/* Lines of a hosts file: each address with the names that DNS has for it. The first is the instance's own, which is the
- * canonical one; then its service's, and that once more as it was registered if it has a '_'. */
+/* The hosts(5) format. Each line has an address, the instance's name (the canonical name) and the service's name. A
+ * service name that contains '_' is listed in both spellings, with '-' and with '_'. */
 #include <string.h>
 
 #include "cli/export/format.h"

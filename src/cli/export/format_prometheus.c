@@ -1,7 +1,7 @@
-/* A list of targets for Prometheus' file_sd: one group for each instance, since each has labels of its own.
+/* The Prometheus file_sd format. Each instance is a separate target group, because it has its own labels.
  *
- * The label `service` stays with the series; what begins with __meta_ is for relabelling and goes then. Values are JSON
- * strings, so nothing that was registered can end one. */
+ * The `service` label stays on the time series; __meta_ labels are dropped after relabeling. Values are JSON-escaped,
+ * so registered data cannot break out of a string. */
 #include <ctype.h>
 #include <string.h>
 
@@ -13,7 +13,7 @@ static void write_label(struct format_run *f, const char *name, const char *valu
     buf_json_string(f->out, value, strlen(value));
 }
 
-/* Around every tag there is a comma, so that a relabelling can look for ",v2,": Consul's form. */
+/* Surrounds each tag with commas, as for Consul, so that a relabeling rule can match ",v2,". */
 static void write_tags(struct format_run *f, const struct description *d)
 {
     struct buf tags;
@@ -28,7 +28,7 @@ static void write_tags(struct format_run *f, const struct description *d)
     buf_fini(&tags);
 }
 
-/* A label's name has letters, digits and '_'. */
+/* Builds the label name for a metadata key, replacing characters other than letters and digits with '_'. */
 static void meta_label(const char *key, char out[FORMAT_TEXT_MAX])
 {
     size_t len = strlen(strcpy(out, "metadata_"));

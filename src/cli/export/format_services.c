@@ -1,11 +1,12 @@
-/* A service file, as rollcalld and `rollcall import` read it: every registered instance with all that it said of
- * itself, a line each, so that two of them compare line by line and an error of an import points at one instance. */
+/* The service file format that rollcalld and `rollcall import` read, with all instances and their attributes. Each
+ * instance takes one line, so that files can be diffed and the line number of an import error identifies the
+ * instance. */
 #include <string.h>
 
 #include "base/duration.h"
 #include "cli/export/format.h"
 
-/* JSON holds text, and a tag, a value or a path need not be any. */
+/* Writes a JSON string, with a warning if the value is not valid UTF-8 and therefore cannot be preserved. */
 static void write_text(struct format_run *f, const struct catalog_service *s, const struct description *d,
                        const char *what, const char *text)
 {
@@ -39,7 +40,7 @@ static void write_attribute(struct format_run *f, const struct catalog_service *
     buf_puts(f->out, a->type == ATTR_MAP ? "}" : a->type == ATTR_LIST ? "]" : "");
 }
 
-/* An object has each name once. */
+/* Duplicate port names cannot be keys of a JSON object and need the array form. */
 static bool has_name_twice(const struct description *d)
 {
     for (size_t i = 0; i < d->n_ports; i++)
@@ -51,7 +52,7 @@ static bool has_name_twice(const struct description *d)
 
 static void write_ports(struct format_run *f, const struct description *d)
 {
-    bool is_list = has_name_twice(d); /* a name may be of a tcp and of a udp port */
+    bool is_list = has_name_twice(d); /* a TCP and a UDP port may share a name */
     for (size_t i = 0; i < d->n_ports; i++) {
         const struct named_port *p = &d->more->ports[i];
         buf_puts(f->out, i > 0 ? ", " : is_list ? ", \"ports\": [" : ", \"ports\": {");

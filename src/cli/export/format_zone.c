@@ -1,14 +1,14 @@
-/* A zone file with the names that rollcalld would answer now, for a name server that knows nothing of it:
+/* The zone file format: the names that rollcalld currently serves, for use in another name server.
  *
  *     NAME, TAG.NAME             A, AAAA, SRV
  *     ID.NAME                    A, AAAA, SRV, TXT with the metadata (RFC 6763 section 6)
  *     _NAME._tcp, _NAME._udp     SRV
- *     _PORT._tcp.NAME            SRV with the named port; _udp likewise
+ *     _PORT._tcp.NAME            SRV with the named port; also with _udp
  *
- * In rollcalld a '_' of these names equals '-'; here a name that has one is there in both forms. An id wins over a tag.
+ * rollcalld treats '_' as '-' in these names, so the zone has both spellings. An ID takes precedence over a tag.
  *
- * The records of a name are collected as members of a group: what an instance adds to it. Groups are made by sorting,
- * so the file has one order whatever the server's. */
+ * Instances are grouped by tag or named port. The groups are formed by sorting, so the output does not depend on the
+ * order in which the server lists them. */
 #include <stdlib.h>
 #include <string.h>
 
@@ -60,7 +60,7 @@ static void write_all(struct format_run *f, const struct catalog_service *s, con
         write_srv(f, s, owner, members[i], members[i]->port);
 }
 
-/* In quotes a character-string may hold anything: what is not plain as \DDD (RFC 1035 section 5.1). */
+/* Escapes the contents of a quoted character-string, using \DDD for unprintable bytes (RFC 1035 section 5.1). */
 static void write_characters(struct buf *out, const char *text)
 {
     for (; *text != '\0'; text++) {
@@ -89,10 +89,10 @@ static void write_txt(struct format_run *f, const char *owner, const struct desc
 
 /* ── groups ── */
 
-/* What an instance adds to a name. Ordered by name, then as the instances are. */
+/* An instance's membership in a tag or named-port group. Sorted by group name, then by instance order. */
 struct member {
-    char name[TAG_MAX + 1]; /* of the group, folded: a tag, or "_port._tcp" */
-    const char *shown;      /* the tag as it was given */
+    char name[TAG_MAX + 1]; /* normalized group name: a tag, or "_port._tcp" */
+    const char *shown;      /* the tag as registered, or NULL for a port */
     const struct description *desc;
     size_t order;
     uint16_t port;
@@ -166,7 +166,7 @@ static void write_port(struct format_run *f, const struct catalog_service *s, co
         write_srv(f, s, owner, m[i].desc, m[i].port);
 }
 
-/* GROUP.NAME, and as it was given where a '_' makes that another name. */
+/* Writes the records of GROUP.NAME, and repeats them under the original spelling if that contains '_'. */
 static void write_group(struct format_run *f, const struct catalog_service *s, const struct group_kind *kind,
                         const struct member *m, size_t n)
 {
@@ -207,7 +207,7 @@ static void write_groups(struct format_run *f, const struct catalog_service *s, 
     free(members);
 }
 
-/* ── a service ── */
+/* ── services ── */
 
 static void write_named(struct format_run *f, const struct catalog_service *s, const char *name,
                         const struct description *const *descs)

@@ -1,4 +1,4 @@
-/* The table of formats, and what they share. */
+/* The table of export formats and their shared helpers. */
 #include <arpa/inet.h>
 #include <ctype.h>
 #include <stdarg.h>

@@ -1,11 +1,11 @@
 /* Replaces a file atomically.
  *
- * The happy path: the text goes into a new file in the same folder, whose name begins with a dot, so that neither
- * `include *.conf` nor `*.json` finds it. At the end it is compared with what is there. If it is another text it gets
- * the old file's mode and owner, is flushed to the disk, renamed over it, and the folder is flushed, too.
+ * The output goes to a temporary file in the same directory. Its name starts with a dot, so that `*.conf` and `*.json`
+ * do not match it. If it differs from the old file, it gets the same mode and owner, is synced and is renamed over it.
+ * The directory is then synced too.
  *
- * What can go wrong: the disk is full, the folder is read-only, the owner cannot be kept. Then the new file is removed
- * and the old one has not been touched. Standard output is written only when the whole text is there. */
+ * If the disk is full, the directory is read-only or the owner cannot be preserved, the temporary file is removed and
+ * the old file is untouched. Standard output is written only once the output is complete. */
 #include "config.h" /* _GNU_SOURCE */
 
 #include "cli/export/output.h"
@@ -26,9 +26,9 @@ static int fail(const struct output *o, const char *what, struct err *e)
                    strerror(errno));
 }
 
-/* ── the begin ── */
+/* ── temporary file ── */
 
-/* "folder/.name.XXXXXX" */
+/* Returns an allocated mkstemp template, "directory/.name.XXXXXX", or NULL if out of memory. */
 static char *temporary_name(const char *path)
 {
     char *folder = strdup(path), *name = strdup(path), *out = NULL;
@@ -104,7 +104,7 @@ static void blank(char *piece, size_t at, size_t len, const struct output_stamp 
             piece[i] = ' ';
 }
 
-/* True if both have the same text, but for the stamp. */
+/* Returns true if the files are identical except for the serial number. */
 static bool is_same(FILE *a, FILE *b, const struct output_stamp *stamp)
 {
     char one[PIECE], other[PIECE];
@@ -123,7 +123,7 @@ static bool is_same(FILE *a, FILE *b, const struct output_stamp *stamp)
     }
 }
 
-/* The number at the stamp's place in the old text; 0 if there is none. */
+/* Reads the serial number from the old file. Returns 0 if there is none. */
 static uint32_t old_stamp(FILE *old, const struct output_stamp *stamp)
 {
     char text[32] = "";
@@ -143,9 +143,9 @@ static void write_stamp(struct output *o, FILE *old, const struct output_stamp *
         o->failure = errno;
 }
 
-/* ── the end ── */
+/* ── commit ── */
 
-/* The group first: who gives a file away may no longer change it. */
+/* Copies the old file's owner, group and mode. Without an old file, the mode follows the umask. */
 static int keep_owner_and_mode(struct output *o, FILE *old, struct err *e)
 {
     struct stat was, is;

@@ -1,11 +1,11 @@
-/* A file that is replaced as a whole or not at all, and only by another text.
+/* Replaces a file atomically, and only if its contents change.
  *
- *     output_begin(&o, path, &e)      // a new file beside it; `path` NULL: for standard output
- *     output_write(&o, data, len)     // failures are kept for the end
- *     output_commit(&o, &stamp, &outcome, &e)   or   output_drop(&o)
+ *     output_begin(&o, path, &e)      // creates a temporary file; a NULL path selects standard output
+ *     output_write(&o, data, len)     // errors are deferred to output_commit
+ *     output_commit(&o, &serial, &changed, &e)   or   output_abort(&o)
  *
- * A reader finds the old text or the new one. Mode and owner stay, a symbolic link stays one, and the time of change
- * moves only with the text. */
+ * Readers see either the old or the new contents. The mode, the owner and symbolic links are preserved. An unchanged
+ * file keeps its modification time. */
 #ifndef CLI_EXPORT_OUTPUT_H
 #define CLI_EXPORT_OUTPUT_H
 
@@ -17,26 +17,27 @@
 #include "base/err.h"
 
 struct output {
-    FILE *file;      /* the new text; NULL: not begun */
-    char *path;      /* what it will replace, links followed; owned; NULL: standard output */
-    char *temporary; /* its name until then; owned */
+    FILE *file;      /* the temporary file, or NULL if not open */
+    char *path;      /* destination with symbolic links resolved; owned; NULL for standard output */
+    char *temporary; /* path of the temporary file; owned */
     int failure;     /* errno of the first write that failed */
 };
 
-/* A place in the text for a number that grows with each text: `width` digits at `at`, blank so far. The rest decides
- * whether the text is another one. */
+/* A field of `width` spaces at `offset` in the output, which receives an increasing serial number. It is ignored when
+ * the old and new contents are compared. */
 struct output_stamp {
     size_t at;
     int width;
-    uint32_t value; /* at least this */
+    uint32_t value; /* minimum value; raised if necessary to exceed the old file's serial */
 };
 
-/* ERR_BADARG: the path is no place for a file; ERR_UNAVAILABLE: it cannot be made there; ERR_NOMEM. */
+/* Creates the temporary file. Returns 0, ERR_BADARG if `path` is not a regular file, ERR_UNAVAILABLE or ERR_NOMEM. */
 int output_begin(struct output *o, const char *path, struct err *e) MUST_CHECK;
 void output_write(struct output *o, const void *data, size_t len);
-/* The text is on the disk when this returns. *changed: the file has another text than before; always, on standard
- * output. ERR_UNAVAILABLE: it could not be written, the old file is as it was. `stamp` NULL: there is none. */
+/* Syncs and installs the file, then releases `o`. *changed reports whether the contents differ, and is always true for
+ * standard output. `serial` may be NULL. Returns 0, or ERR_UNAVAILABLE if the file could not be written. */
 int output_commit(struct output *o, const struct output_stamp *stamp, bool *changed, struct err *e) MUST_CHECK;
+/* Removes the temporary file and releases `o`, leaving the destination unchanged. */
 void output_drop(struct output *o);
 
 #endif

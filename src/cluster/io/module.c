@@ -24,9 +24,9 @@
 #include "sys/sd_notify.h"
 #include "sys/secret.h"
 
-#define TELL_MS  5000       /* between two lines of a start that waits */
-#define UNEVEN   100        /* instances: fewer are no load for anybody */
-#define PATIENCE "30000000" /* microseconds that the supervisor is asked for, each time */
+#define TELL_MS  5000       /* Interval between log messages while startup waits for etcd. */
+#define UNEVEN   100        /* A difference of fewer instances than this is not worth rebalancing. */
+#define PATIENCE "30000000" /* Startup timeout extension requested from systemd, in microseconds. */
 
 /* ── callbacks ── */
 
@@ -104,7 +104,7 @@ static void set_identity(struct local_node *n)
     if (n->config->node != NULL)
         snprintf(n->name, sizeof(n->name), "%s", n->config->node);
     else if (gethostname(n->name, sizeof(n->name) - 1) != 0)
-        n->name[0] = '\0'; /* cluster_new rejects this */
+        n->name[0] = '\0'; /* cluster_new rejects an empty name. */
 }
 
 static int make_cluster(struct local_node *n, struct err *e)
@@ -156,13 +156,13 @@ static int start(void *self, struct module_env *env, const void *password, struc
 
 /* ── events ── */
 
-/* What the start waits for, now and then. */
+/* Periodically logs why startup is waiting, and extends systemd's startup timeout. */
 static void log_waiting(struct local_node *n)
 {
     struct cluster_status now;
     if (n->time->mono_ms < n->tell_ms)
         return;
-    if (n->tell_ms != 0) { /* not at once: most starts take no time */
+    if (n->tell_ms != 0) { /* Skip the first call, because startup is usually fast. */
         cluster_status(n->cluster, &now);
         log_event(LOG_LEVEL_WARN, "waiting_for_etcd", "reason",
                   now.failing[0] != '\0' ? now.failing : "the registry is still being loaded from etcd", NULL);
@@ -171,7 +171,7 @@ static void log_waiting(struct local_node *n)
     n->tell_ms = n->time->mono_ms + TELL_MS;
 }
 
-/* A line when the answers become stale, and one when that is over. */
+/* Logs that the replica has become stale or is fresh again. */
 static void log_staleness(struct local_node *n)
 {
     struct cluster_status now;
@@ -187,8 +187,8 @@ static void log_staleness(struct local_node *n)
     }
 }
 
-/* The registry is read; is it also known that nothing is newer? Without etcd's majority nobody can say, and then it has
- * to do. */
+/* Called once the registry is loaded. Returns true if etcd has confirmed that the replica is current. That requires an
+ * etcd quorum, so startup continues without the confirmation after max_staleness_ms. */
 static bool may_be_ready(struct local_node *n, bool is_stale)
 {
     if (n->copied_ms == 0)
@@ -253,7 +253,7 @@ static void on_event(void *self, enum module_event event)
         n->is_leaving = true;
         cluster_leave(n->cluster, on_left, n);
     }
-    n->env->is_leader = cluster_is_leader(n->cluster); /* this module runs first, so the others see a current value */
+    n->env->is_leader = cluster_is_leader(n->cluster); /* This module runs first, so the others see a current value. */
 }
 
 static uint64_t next_ms(const void *self)
@@ -283,7 +283,7 @@ static void collect(const void *self, const struct module_env *env, struct metri
 static void fini(void *self)
 {
     struct local_node *n = self;
-    cluster_free(n->cluster); /* cancels its watch, so it must precede the client */
+    cluster_free(n->cluster); /* Cancels its watch, so the etcd client must still exist. */
     peers_free(n->peers);
     etcd_client_free(n->etcd);
 }

@@ -1,17 +1,17 @@
-/* Connections to the other nodes of the cluster.
+/* Connections to the other cluster nodes.
  *
- * The happy path is a stream of renewals: each takes a place in `questions`, whose index is the number that travels
- * with it, and is found by that when its answer comes. The introduction goes ahead of the first questions in the same
- * send; answers count only behind a right token.
+ * Most requests are proxied renewals. Each occupies a slot in `slots`, and the slot index is part of the request number
+ * that the reply echoes. The handshake is sent together with the first requests, and replies are accepted only after
+ * the peer has presented the right token.
  *
- * What can go wrong:
- * - Nobody listens, or the connection breaks: all that was asked ends at once, unanswered. Whether it was done does not
- *   matter, because renewals may be repeated.
- * - Silence: the oldest question is over its time and nothing came since it was asked. The same.
- * - One answer is late while others come: it alone ends. Its place gets another round, so that the answer finds nobody.
- * - Another process has the address now: the tokens differ. The log says so, because it may be a wrong configuration.
- * - More questions than places: the last PLACES_SPARE are for those that end without being asked, and no turn has so
- *   many. */
+ * - If the connection is refused or breaks, all its requests fail immediately. It does not matter whether the peer
+ *   processed them, because renewals are idempotent.
+ * - If the oldest request times out and nothing was received since it was sent, the connection counts as broken.
+ * - If one reply is late while others arrive, only that request fails. The slot's generation changes, so the late reply
+ *   is ignored.
+ * - If another process now uses the address, the tokens do not match. This is logged as a possible misconfiguration.
+ * - The last SLOTS_RESERVED slots are for requests that fail unsent because the table is full. No event loop iteration
+ *   makes that many requests. */
 #include "config.h" /* _GNU_SOURCE */
 
 #include "cluster/io/peers.h"
@@ -32,20 +32,20 @@
 
 #define PLACE_BITS   16
 #define PLACES_SPARE 8192
-#define REST_MS      1000 /* before a node that has failed is tried again */
+#define REST_MS      1000 /* Delay before reconnecting to a failed node. */
 #define READ_MAX     65536
 #define INPUT_MAX    (2 * READ_MAX)
 
 struct peer_request {
-    struct list link;  /* in peer->asked, peers->ended or peers->free */
-    struct peer *peer; /* who is asked; NULL: nobody, or not any more */
+    struct list link;  /* In peer->pending, peers->completed or peers->free. */
+    struct peer *peer; /* The peer whose reply is awaited, or NULL if none is. */
     peer_done *done;
     void *arg;
     uint64_t asked_ms, deadline_ms;
-    char *text; /* owned, of the answer; NULL: none */
+    char *text; /* Error message from the reply (owned), or NULL. */
     int code;
     uint32_t lease_ms;
-    uint8_t round; /* grows with each use of this place */
+    uint8_t round; /* Incremented on each use of this slot. */
 };
 
 enum peer_state { PEER_CLOSED, PEER_CONNECTING, PEER_OPEN };
@@ -55,13 +55,13 @@ struct peer {
     struct links *peers;
     ev_io io;
     enum peer_state state;
-    bool is_known;    /* it has answered the introduction */
-    bool is_told;     /* the log knows that it cannot be reached */
-    uint64_t rest_ms; /* PEER_CLOSED: not before then */
+    bool is_known;    /* The peer has completed the handshake. */
+    bool is_told;     /* The peer has been logged as unreachable. */
+    uint64_t rest_ms; /* Earliest time to reconnect while in PEER_CLOSED. */
     uint64_t heard_ms;
-    struct list asked; /* in this order */
+    struct list asked; /* Requests awaiting a reply, oldest first. */
     struct buf in, out;
-    size_t sent; /* of `out` */
+    size_t sent; /* Bytes of `out` already sent. */
     char token[PEER_TOKEN_MAX], address[LISTEN_TEXT_MAX];
     char node[];
 };
@@ -70,11 +70,11 @@ struct links {
     struct peers base;
     struct peers_options options;
     struct list peers, free, ended;
-    ev_timer timer;  /* the next deadline */
-    ev_timer ending; /* zero: for `ended` */
+    ev_timer timer;  /* Fires at the earliest request deadline. */
+    ev_timer ending; /* Zero-delay timer that runs the callbacks of completed requests. */
     uint64_t timer_ms;
     struct peers_counts counts;
-    uint32_t n_places, n_busy; /* of `questions`: ever used; in use now */
+    uint32_t n_places, n_busy; /* Number of slots ever used, and currently in use. */
     struct peer_request questions[PEERS_QUESTIONS];
 };
 
@@ -88,7 +88,7 @@ static uint64_t now_ms(const struct links *p)
     return p->options.time->mono_ms;
 }
 
-/* ── places ── */
+/* ── request slots ── */
 
 static struct peer_request *take_place(struct links *p)
 {
@@ -111,7 +111,7 @@ static uint32_t number_of(const struct links *p, const struct peer_request *q)
     return (uint32_t)(q - p->questions) | (uint32_t)q->round << PLACE_BITS;
 }
 
-/* NULL: that question has ended, or was not for this peer. */
+/* Finds a request by number. Returns NULL if it has already completed or was sent to another peer. */
 static struct peer_request *question_of(struct peer *peer, uint32_t number)
 {
     struct peer_request *q = &peer->peers->questions[number & (PEERS_QUESTIONS - 1)];
@@ -119,13 +119,13 @@ static struct peer_request *question_of(struct peer *peer, uint32_t number)
     return q->peer == peer && number_of(peer->peers, q) == number ? q : NULL;
 }
 
-/* `text` may be NULL. */
+/* Stores the result of a request and schedules its callback. `text` is an error message or NULL. */
 static void end_question(struct links *p, struct peer_request *q, int code, uint32_t lease_ms, const char *text)
 {
     q->code = code;
     q->lease_ms = lease_ms;
-    q->text = text != NULL ? strdup(text) : NULL; /* without memory the code alone has to do */
-    q->round++;                                   /* no answer finds it any more */
+    q->text = text != NULL ? strdup(text) : NULL; /* If out of memory, only the code is reported. */
+    q->round++;                                   /* A late reply no longer matches this slot. */
     q->peer = NULL;
     p->counts.unanswered += code == ERR_UNAVAILABLE;
     list_remove(&q->link);
@@ -136,7 +136,7 @@ static void end_question(struct links *p, struct peer_request *q, int code, uint
     }
 }
 
-/* Last of all in a callback of the loop: whoever is told may ask again. */
+/* Runs the callbacks of completed requests. They may send new requests, so call this last in a libev callback. */
 static void tell_ended(struct links *p)
 {
     struct list now;
@@ -160,7 +160,7 @@ static void on_ending(struct ev_loop *loop, ev_timer *timer, int events)
     tell_ended(CONTAINER_OF(timer, struct links, ending));
 }
 
-/* ── a connection ── */
+/* ── connections ── */
 
 static void disconnect(struct peer *peer)
 {
@@ -178,7 +178,7 @@ static void disconnect(struct peer *peer)
         end_question(peer->peers, CONTAINER_OF(peer->asked.next, struct peer_request, link), ERR_UNAVAILABLE, 0, NULL);
 }
 
-/* It is of no use now; others take over what it owned. */
+/* Disconnects a failed peer and delays reconnecting. Its requests fail, which makes the caller take over the leases. */
 static void lose(struct peer *peer, const char *why)
 {
     if (!peer->is_told)
@@ -198,7 +198,7 @@ static void want_events(struct peer *peer, int events)
     ev_io_start(peer->peers->options.loop, &peer->io);
 }
 
-/* Sends what it can. May lose the connection. */
+/* Sends as much buffered output as the socket accepts. Disconnects the peer on error. */
 static void send_output(struct peer *peer)
 {
     while (peer->sent < peer->out.len) {
@@ -220,9 +220,9 @@ static void send_output(struct peer *peer)
     want_events(peer, EV_READ);
 }
 
-/* ── answers ── */
+/* ── replies ── */
 
-/* These fail with the reason why the connection cannot go on. */
+/* Verifies the peer's handshake reply. An error from any function in this section closes the connection. */
 
 static int take_introduction(struct peer *peer, const struct passed_answer *a, struct err *why)
 {
@@ -284,7 +284,7 @@ static int read_answers(struct peer *peer, struct err *why)
     if (n == 0 && !list_is_empty(&peer->asked))
         return err_set(why, ERR_IO, "the peer closed the connection");
     if (n == 0) {
-        disconnect(peer); /* it ends or begins anew, and owes nothing */
+        disconnect(peer); /* Not a failure: the peer is stopping or restarting, and no request is pending. */
         return 0;
     }
     peer->in.len += (size_t)n;
@@ -313,9 +313,9 @@ static void on_ready(struct ev_loop *loop, ev_io *io, int events)
     tell_ended(p);
 }
 
-/* ── questions ── */
+/* ── requests ── */
 
-/* ERR_IO, ERR_BADARG. */
+/* Starts a non-blocking connect and queues the handshake. Returns 0, ERR_IO or ERR_BADARG (invalid address). */
 static int connect_peer(struct peer *peer, struct err *e)
 {
     struct config_listen at;
@@ -365,7 +365,7 @@ static void free_peer(struct peer *peer)
     free(peer);
 }
 
-/* Nodes come and go; who has no connection and need not rest is forgotten on the way. */
+/* Finds or creates the peer for `node`. Also frees other disconnected peers whose reconnect delay has passed. */
 static struct peer *find_peer(struct links *p, const char *node)
 {
     struct peer *found = NULL;
@@ -378,7 +378,7 @@ static struct peer *find_peer(struct links *p, const char *node)
     return found != NULL ? found : new_peer(p, node);
 }
 
-/* The connection to that process; NULL: there is none now. */
+/* Returns the peer for `to`, connecting if necessary, or NULL if it is currently unreachable. */
 static struct peer *reach(struct links *p, const struct peer_address *to)
 {
     struct peer *peer = find_peer(p, to->node);
@@ -387,7 +387,7 @@ static struct peer *reach(struct links *p, const struct peer_address *to)
     if (peer == NULL || strlen(to->token) >= sizeof(peer->token) || strlen(to->address) >= sizeof(peer->address))
         return NULL;
     if (strcmp(peer->token, to->token) != 0 || strcmp(peer->address, to->address) != 0) {
-        disconnect(peer); /* to the process that had the name before */
+        disconnect(peer); /* Any existing connection leads to the node's previous process. */
         strcpy(peer->token, to->token);
         strcpy(peer->address, to->address);
         peer->rest_ms = 0;
@@ -431,7 +431,7 @@ static void ask(struct peers *peers, const struct peer_address *to, const struct
     list_push(&peer->asked, &q->link);
 }
 
-/* ── time ── */
+/* ── timeouts ── */
 
 static void end_late(struct peer *peer)
 {
@@ -479,12 +479,12 @@ void peers_flush(struct peers *peers)
     p->timer_ms = next_ms;
 }
 
-/* ── life ── */
+/* ── lifecycle ── */
 
 int peers_new(const struct peers_options *o, struct peers **out)
 {
     static const struct peers_vtable vtable = {.ask = ask};
-    struct links *p = calloc(1, sizeof(*p)); /* most of it is never touched */
+    struct links *p = calloc(1, sizeof(*p)); /* Large, but most of its pages are never touched. */
 
     if (p == NULL)
         return ERR_NOMEM;

@@ -1,13 +1,13 @@
-/* Asks other nodes of the cluster over kept connections, one to each, with any number of questions on their way:
+/* Sends requests to other cluster nodes, multiplexed on one persistent connection per node. protocol/peer_codec.h
+ * defines the messages.
  *
- *     ask ──► bytes, gathered for a turn ──► peers_flush: one send ──► node        protocol/peer_codec.h has the words
- *     done ◄── answers, in any order ◄── readable ◄────────────────────┘
+ *     requests ──► buffered for one iteration ──► peers_flush: one send ──► node
+ *     `done` callbacks ◄── replies, in any order ◄───────────────────────────┘
  *
- * A connection is made for the first question, introduced by the tokens of both processes (protocol/peer.h), and kept.
- * A node that has failed is left alone for a second: questions for it end at once, so that somebody else takes over
- * what it owned.
+ * The first request opens the connection, on which both processes authenticate with tokens (protocol/peer.h). For one
+ * second after a failure, requests to that node fail immediately, so that the caller can take over the leases.
  *
- * Memory is bounded by PEERS_QUESTIONS and PEERS_OUTPUT_MAX for each node. Control thread only. */
+ * PEERS_REQUESTS_MAX and PEERS_OUTPUT_MAX bound the memory use. Control thread only. */
 #ifndef CLUSTER_IO_PEERS_H
 #define CLUSTER_IO_PEERS_H
 
@@ -17,27 +17,27 @@
 #include "core/core.h"
 #include "protocol/peer.h"
 
-#define PEERS_QUESTIONS  65536             /* on their way, to all nodes */
-#define PEERS_OUTPUT_MAX (4 * 1024 * 1024) /* bytes that a node has not taken yet */
+#define PEERS_QUESTIONS  65536             /* Maximum pending requests to all nodes together. */
+#define PEERS_OUTPUT_MAX (4 * 1024 * 1024) /* Maximum bytes of buffered output per node. */
 
-struct peers_options { /* all pointers are borrowed for the life of the peers */
+struct peers_options { /* All pointers are borrowed until peers_free. */
     struct ev_loop *loop;
-    const struct loop_time *time; /* of the turn */
-    const char *node;             /* the name of this one */
-    /* Is this the token of this process? What a node answers to the introduction; cluster_knows_token. */
+    const struct loop_time *time; /* Time of the current event loop iteration. */
+    const char *node;             /* This node's name. */
+    /* Returns true if the token in a peer's handshake reply is this process's token; see cluster_verify_token. */
     bool (*knows_token)(void *arg, const char *token);
     void *arg;
 };
 
-int peers_new(const struct peers_options *o, struct peers **out) MUST_CHECK; /* ERR_NOMEM */
-/* What is on its way ends without a word: the cluster goes before. NULL is allowed. */
+int peers_new(const struct peers_options *o, struct peers **out) MUST_CHECK; /* Returns 0 or ERR_NOMEM. */
+/* Drops pending requests without running their callbacks, so the cluster can be freed first. Accepts NULL. */
 void peers_free(struct peers *p);
-/* At the end of each turn. */
+/* Sends the buffered requests and arms their timeout. Call it at the end of each event loop iteration. */
 void peers_flush(struct peers *p);
 
 struct peers_counts {
-    uint64_t connected;         /* now */
-    uint64_t asked, unanswered; /* since the start */
+    uint64_t connected;         /* Current number of authenticated connections. */
+    uint64_t asked, unanswered; /* Requests since startup, and those that ended with ERR_UNAVAILABLE. */
 };
 void peers_counts(struct peers *p, struct peers_counts *out);
 

@@ -11,12 +11,13 @@
 #include "net/listen.h"
 #include "protocol/command.h"
 
-#define NODE_NAME_MAX 256 /* a host's name with its NUL */
+#define NODE_NAME_MAX 256 /* Size of a host name, including the NUL. */
 
+/* State of the election of the node that reports an etcd outage (reporter.c). */
 struct speaker {
-    bool is_found, is_asking;      /* found: it is this node */
-    uint64_t ask_ms;               /* mono_ms: not before */
-    char after[NODE_NAME_MAX + 1]; /* who stands there in the line, and before, cannot be reached */
+    bool is_found, is_asking;      /* This node is the reporter; a probe of another node is in flight. */
+    uint64_t ask_ms;               /* Earliest time of the next probe, on the monotonic clock. */
+    char after[NODE_NAME_MAX + 1]; /* Sort key of the last node probed. The search continues after it. */
 };
 
 struct local_node {
@@ -27,8 +28,8 @@ struct local_node {
     struct command_cluster hooks;
     const struct loop_time *time;
     const struct config_etcd *config;
-    uint64_t tell_ms;   /* of a start that waits: the next line */
-    uint64_t copied_ms; /* when the first copy was complete; 0: it is not */
+    uint64_t tell_ms;   /* Time of the next log message while startup waits for etcd. */
+    uint64_t copied_ms; /* When the initial load from etcd completed, or 0 before that. */
     uint64_t stale_since_ms;
     enum answers_view view;
     uint64_t certificate_expiry_us;
@@ -40,6 +41,7 @@ struct local_node {
 
 /* Raises or resolves the alerts about etcd and the other nodes. */
 void node_self_check(struct local_node *n);
+/* Emits the node's metrics. */
 void node_collect(const struct local_node *n, struct metric_sink *sink);
 
 #endif

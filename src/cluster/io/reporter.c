@@ -16,13 +16,13 @@
 #define ANSWER_MS   2000
 #define AGAIN_MS    10000
 
-/* A text that sorts like the line. */
+/* Writes a key that sorts nodes in election order: the leader first, then by name. */
 static void place_of(const struct cluster_node *x, char out[NODE_NAME_MAX + 1])
 {
     (void)snprintf(out, NODE_NAME_MAX + 1, "%d%s", !x->is_leader, x->name);
 }
 
-/* Who stands first behind speaker.after, which becomes his place. False: nobody. */
+/* Finds the next live node after reporter.after and advances that cursor. Returns false if there is none. */
 static bool next_in_line(struct local_node *n, struct cluster_node *out)
 {
     char place[NODE_NAME_MAX + 1], first[NODE_NAME_MAX + 1] = "";
@@ -61,7 +61,8 @@ static bool is_reporter(struct local_node *n)
     }
     const struct peer_address to = {
         .node = x.name, .address = x.address, .token = cluster_token_of(n->cluster, x.name)};
-    const struct peer_question q = {.service = "", .id = "", .status = CHECK_NONE}; /* who refuses that is there */
+    /* Deliberately invalid: the error reply proves that the node is alive. */
+    const struct peer_question q = {.service = "", .id = "", .status = CHECK_NONE};
     s->is_asking = true;
     n->peers->vtable->ask(n->peers, &to, &q, ANSWER_MS, answered, n);
     return false;

@@ -1,5 +1,7 @@
-/* event=registered service=web id=a-1 address=10.0.0.5 port=80 state=passing
- * event=state service=web id=a-1 old=passing new=critical why="http://:80/: connection refused" */
+/* Formats registry changes as log lines, for example:
+ *
+ *     event=registered service=web id=a-1 address=10.0.0.5 port=80 state=passing
+ *     event=state service=web id=a-1 old=passing new=critical reason="http://:80/: connection refused" */
 #include "core/io/log.h"
 
 #include <stdio.h>
@@ -14,7 +16,7 @@ static const char *why_held(const struct effect *x, char out[CHECKS_WHY_MAX])
     return out;
 }
 
-/* What made a state of another: somebody asked for it, or else health. */
+/* Returns the reason for a state change: a DRAIN command, lease expiry, flap suppression or a check result. */
 static const char *why(const struct effect *x, char out[CHECKS_WHY_MAX])
 {
     if (x->u.change.instance->is_draining)
@@ -42,7 +44,7 @@ static void log_policy(const struct effect *x)
     }
 }
 
-/* A guard that ends has either served its purpose or its time, or a reload switched it off. */
+/* Protection mode ends because a reload disabled it, the service recovered, or protect_time elapsed. */
 static const char *why_guard_ended(const struct service *s)
 {
     uint64_t all = (uint64_t)s->n_served + s->n_failed;
@@ -93,7 +95,7 @@ void journal_change(void *arg, const struct effect *x)
         log_event(LOG_LEVEL_INFO, kind, "service", service, "id", d->id, "state",
                   instance_state_name(x->u.change.old_state), NULL);
         break;
-    case CHANGE_RESOLVED: /* nobody is told */
+    case CHANGE_RESOLVED: /* Address changes of host names are not logged here. */
         break;
     }
 }

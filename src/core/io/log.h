@@ -1,10 +1,10 @@
-/* The log lines of the registry: one for each registration, change of state and end. */
+/* Logs registry changes: registrations, state changes and removals. */
 #ifndef CORE_IO_LOG_H
 #define CORE_IO_LOG_H
 
 #include "registry/registry.h"
 
-/* An EFFECT_CHANGE; fits core_hooks.log. */
+/* Logs an EFFECT_CHANGE. Implements core_callbacks.log; `arg` is unused. */
 void journal_change(void *arg, const struct effect *change);
 
 #endif

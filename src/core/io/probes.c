@@ -8,7 +8,7 @@
 #include "sys/random.h"
 
 #define PROBE_WARN_MS 10000
-#define PROBE_LATE_MS 1000 /* later than this is told */
+#define PROBE_LATE_MS 1000 /* A probe that starts later than this causes a warning. */
 
 struct probes {
     struct module_env *env;
@@ -43,7 +43,7 @@ static void on_done(void *arg, uint64_t probe, enum check_status status, const c
     if (status == CHECK_NONE)
         warn_of_probe(p, output);
     if (p->env->upgrade >= UPGRADE_SETTLING)
-        status = CHECK_NONE; /* it would change the registry, which is about to go, or has gone */
+        status = CHECK_NONE; /* Discard the result: the registry is being handed to the new process. */
     core_probe_done(p->env->core, probe, status, output, p->env->time);
 }
 

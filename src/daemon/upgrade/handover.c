@@ -1,5 +1,5 @@
-/* An abstract name belongs to nobody, so both sides look who the other one is: root, or the same user. A stranger who
- * takes the name first, or the places of those who wait, can keep a server from being replaced, and nothing else. */
+/* Abstract sockets have no permissions, so each side checks that its peer runs as root or as the same user. Another
+ * local user can prevent an upgrade by binding the name first or filling the backlog, but can do no other harm. */
 #include "config.h" /* _GNU_SOURCE */
 
 #include "daemon/upgrade/handover.h"
@@ -15,8 +15,8 @@
 
 #include "net/listen.h"
 
-#define PATIENCE_S 60 /* with a server that saves a million instances, or hangs */
-#define CONNECT_S  5  /* for a place among those who wait for it */
+#define PATIENCE_S 60 /* long enough for the old process to save a million instances */
+#define CONNECT_S  5  /* time to wait for room in the listen backlog */
 
 static socklen_t name_of(const struct config_listen *at, struct sockaddr_un *out)
 {

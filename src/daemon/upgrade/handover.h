@@ -1,7 +1,6 @@
-/* How a server and the one that replaces it find each other and talk: a Unix socket whose name, in the kernel's
- * abstract namespace, is made of the first address for DNS. So it is there as long as its server, is no file that could
- * be left over, and is seen by who shares the network. Messages are lines of text that keep their borders, some with
- * descriptors. */
+/* The channel between the old and the new process in a graceful upgrade: an abstract Unix socket named after the first
+ * DNS listening address. It exists only while the server runs, leaves no stale file, and is visible within the network
+ * namespace. Each message is one line of text in its own packet and may carry descriptors. */
 #ifndef DAEMON_UPGRADE_HANDOVER_H
 #define DAEMON_UPGRADE_HANDOVER_H
 
@@ -10,32 +9,32 @@
 #include "base/err.h"
 #include "config/config.h"
 
-#define HANDOVER_TEXT_MAX 4352 /* a path and some words */
+#define HANDOVER_TEXT_MAX 4352 /* room for a path and a few short fields */
 #define HANDOVER_FDS_MAX  64
 
-/* Of the messages and of what they mean. A server of another number is not replaced but restarted. */
+/* Version of the handover protocol. A server with a different version must be restarted instead of upgraded. */
 #define HANDOVER_FORMAT 2
 
 struct handover_message {
     char text[HANDOVER_TEXT_MAX];
-    int fds[HANDOVER_FDS_MAX]; /* received ones are the receiver's, close-on-exec */
+    int fds[HANDOVER_FDS_MAX]; /* The receiver owns received descriptors, which are close-on-exec. */
     size_t n_fds;
 };
 
-/* Non-blocking. -1 with errno. */
+/* Returns a non-blocking listening socket, or -1 with errno set. */
 int handover_listen(const struct config_listen *at) MUST_CHECK;
-/* One who runs as root or as the same user; others are sent away. `pid`: who it is, 0 if that is another container's.
- * Non-blocking. -1: nobody. */
+/* Accepts a peer that runs as root or as the same user, and rejects all others. Returns a non-blocking socket, or -1.
+ * Sets *pid to the peer's PID, or to 0 if the peer is in another container. */
 int handover_accept(int listener, pid_t *pid) MUST_CHECK;
-/* `self`: the user whom this process is about to be. ERR_NOTFOUND: no server has this address. ERR_NOAUTH: one whom
- * this process should not believe. Blocks. */
+/* Connects to the running server with a blocking socket. `self` is the UID that this process will switch to. Returns 0,
+ * ERR_NOTFOUND if no server has this address, ERR_NOAUTH if it runs as a different user, or ERR_IO. */
 int handover_connect(const struct config_listen *at, uid_t self, int *fd, struct err *e) MUST_CHECK;
 
-/* ERR_IO. */
+/* Sends a message with its descriptors. Returns 0 or ERR_IO. */
 int handover_send(int fd, const struct handover_message *m) MUST_CHECK;
-int handover_say(int fd,
-                 const char *text); /* without descriptors; who waits for an answer will hear that there is none */
-/* ERR_MORE: nothing has come yet (non-blocking). ERR_IO: the other one has gone. */
+/* Sends a message without descriptors. The result may be ignored, because the next receive also detects a dead peer. */
+int handover_say(int fd, const char *text);
+/* Receives a message. Returns 0, ERR_MORE if none has arrived yet, or ERR_IO if the peer has disconnected. */
 int handover_receive(int fd, struct handover_message *m) MUST_CHECK;
 
 #endif

@@ -1,9 +1,8 @@
-/* What the names of hosts stand for, for the process that goes on with the registry: until it has looked them up
- * itself, instances that are registered by such a name would be missing. A line of text for each address, in memory
- * that both processes can read.
+/* Transfers the resolver cache to the new process. Without it, instances registered by host name would be missing from
+ * DNS until their names were resolved again. The format is one line of text per address, in a memfd.
  *
- * What can go wrong: no such memory, or a line that cannot be read: then names are not known until they are looked up,
- * as after a restart. */
+ * If the memfd cannot be created or a line cannot be parsed, the affected names are resolved again, as after a
+ * restart. */
 #include "config.h" /* _GNU_SOURCE */
 
 #include <arpa/inet.h>
@@ -28,7 +27,7 @@ FILE *server_hosts_write(const struct server *s)
     return f;
 }
 
-/* Before the first question, as all else that is answered. */
+/* Runs the core until the transferred addresses are published, so that the first query already sees them. */
 static void publish(struct server *s)
 {
     struct event ev;

@@ -1,8 +1,7 @@
-/* What is left of each lease, for the process that goes on with them: a store has no deadlines. Lines of text in memory
- * that both processes can read.
+/* Transfers the remaining time of each lease to the new process, because stores do not record deadlines. The format is
+ * one line of text per lease, in a memfd.
  *
- * What can go wrong: no such memory, or a line that cannot be read: then the leases in question begin anew, as after a
- * restart. */
+ * If the memfd cannot be created or a line cannot be parsed, the affected leases start over, as after a restart. */
 #include "config.h" /* _GNU_SOURCE */
 
 #include <inttypes.h>
@@ -19,7 +18,7 @@ FILE *server_leases_write(const struct server *s)
     FILE *f = fd >= 0 ? fdopen(fd, "w") : NULL;
     if (f == NULL)
         return NULL;
-    bool is_shared = s->env.store_vtable->is_shared; /* the nodes of a cluster know them */
+    bool is_shared = s->env.store_vtable->is_shared; /* A cluster tracks its leases itself, so write none. */
     for (struct service *v = is_shared ? NULL : registry_each(s->env.registry, NULL); v != NULL;
          v = registry_each(s->env.registry, v)) {
         LIST_FOR_EACH (struct instance, i, &v->ordered, link) {

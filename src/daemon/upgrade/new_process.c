@@ -1,9 +1,9 @@
-/* A start that takes over from a running server: a few questions, each of which waits for its answer. Whatever fails
- * ends this process, and by that tells the other one to go on.
+/* The new process takes over from a running server through a few blocking requests. On any failure it exits, which
+ * makes the old process resume.
  *
- * What can go wrong there: no server, one that refuses (its reason is told), one of a version that talks otherwise, one
- * that hangs (daemon/upgrade/handover.c has a time), one with another store, whose registrations would be missing here.
- * Once the registry is here the other one never says no: if it is silent then it has died, and this one goes on. */
+ * The upgrade fails if the old process does not exist, refuses (its reason is reported), has another protocol version,
+ * times out (daemon/upgrade/handover.c), or uses a different store, whose registrations would be lost. After releasing
+ * the registry the old process never refuses. If it disconnects then, it has died, and the new process continues. */
 #include "config.h" /* _GNU_SOURCE */
 
 #include "daemon/upgrade/new_process.h"
@@ -28,7 +28,7 @@ static int hear(struct predecessor *p, struct handover_message *m, struct err *e
     return strncmp(m->text, "no ", 3) == 0 ? err_set(e, ERR_UNAVAILABLE, "%s", m->text + 3) : 0;
 }
 
-/* "rollcalld FORMAT VERSION" */
+/* Checks the old process's greeting, "rollcalld PROTOCOL_VERSION PACKAGE_VERSION". */
 static int check_format(const char *text, struct err *e)
 {
     int format = 0, at = 0;
@@ -43,7 +43,7 @@ static int check_format(const char *text, struct err *e)
                      text + at);
 }
 
-/* Owns the descriptors. */
+/* Adds the message's descriptors to the inherited sockets. On error, closes those that were not added. */
 static int take_sockets(const struct handover_message *m, const char *owners, struct given *given)
 {
     int rc = strlen(owners) == m->n_fds ? 0 : ERR_FORMAT;
@@ -55,7 +55,7 @@ static int take_sockets(const struct handover_message *m, const char *owners, st
     return rc;
 }
 
-/* Finds it and takes its sockets. */
+/* Connects to the old process and receives its listening sockets. */
 static int find(struct predecessor *p, const struct config *c, struct given *given, struct err *e)
 {
     struct handover_message m;
@@ -106,14 +106,14 @@ int predecessor_take_registry(struct server *s, struct err *e)
     return 0;
 }
 
-/* This server answers DNS. Returns when the other one does not any more. */
+/* Announces that this process serves DNS, and waits until the old process has stopped serving it. */
 static void relieve(struct predecessor *p)
 {
     struct handover_message m;
     int rc = handover_say(p->fd, "serving");
     do {
         rc = rc == 0 || rc == ERR_MORE ? handover_receive(p->fd, &m) : rc;
-    } while (rc == ERR_MORE); /* while it lives both answer DNS, but only one may take requests */
+    } while (rc == ERR_MORE); /* No timeout: both processes may serve DNS, but only one may accept writes. */
     if (rc != 0) {
         log_event(LOG_LEVEL_WARN, "old_process_died", "reason",
                   "the old process exited unexpectedly during the upgrade; the new process continues", NULL);
@@ -122,7 +122,7 @@ static void relieve(struct predecessor *p)
     p->fd = -1;
 }
 
-/* ── the start of a server ── */
+/* ── server startup ── */
 
 int server_open_sockets(struct server *s, bool replaces, struct err *e)
 {

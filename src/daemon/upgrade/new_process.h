@@ -1,4 +1,4 @@
-/* The running server that this process replaces, seen from here; daemon/upgrade/old_process.h has the picture. */
+/* The part of a graceful upgrade that runs in the new process. daemon/upgrade/old_process.h shows the protocol. */
 #ifndef DAEMON_UPGRADE_NEW_PROCESS_H
 #define DAEMON_UPGRADE_NEW_PROCESS_H
 
@@ -9,16 +9,18 @@
 
 struct server;
 
+/* The connection to the old process, and the state received from it. */
 struct predecessor {
-    int fd;                         /* -1: there is none, or it has ended */
-    char store[HANDOVER_TEXT_MAX];  /* "sqlite /var/lib/rollcall/registry.db" */
-    uint64_t registry_id, revision; /* where its registry was */
-    int hosts;                      /* with the addresses of each; -1: they are looked up anew */
-    int leases;                     /* with what is left of each; -1: they begin anew */
-    char saved[HANDOVER_TEXT_MAX];  /* the file into which that was written; "": it is in the store */
+    int fd;                         /* handover socket; -1 if there is no upgrade or it has completed */
+    char store[HANDOVER_TEXT_MAX];  /* the old process's store, such as "sqlite /var/lib/rollcall/registry.db" */
+    uint64_t registry_id, revision; /* ID and last revision of the old process's registry */
+    int hosts;                      /* memfd with the resolver cache; if -1, host names are resolved again */
+    int leases;                     /* memfd with the remaining lease times; if -1, leases start over */
+    char saved[HANDOVER_TEXT_MAX];  /* temporary file with the registry, or "" if the registry is in the store */
 };
 
-/* It gives the registry away: from now on requests wait. */
+/* Asks the old process to release the registry, and blocks until it has. Client requests then wait until this process
+ * takes over. Returns 0 or ERR_*. */
 int predecessor_take_registry(struct server *s, struct err *e) MUST_CHECK;
 
 #endif

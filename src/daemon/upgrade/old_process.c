@@ -1,13 +1,13 @@
-/* The happy path is the picture in the header. All that can be asked for at the end of a turn is looked at there
- * (successor_turn), because only then it is known that nothing is half done.
+/* The header shows the protocol. Where possible, its steps run at the end of an event loop iteration
+ * (old_process_tick), because only then is no operation half complete.
  *
- * What can go wrong:
- * - The successor ends before it serves, for whatever reason: the store is opened again, and gets back what the other
- *   may have changed there; requests go on, and leases have lost no time, because their clock stood still.
- * - It hangs: TAKE_MS after it came it is killed, and that is an end like any other. To leave it alone would not do: it
- *   has the store, and might wake up.
- * - The store cannot be had again: this server ends, and whoever started it starts it anew.
- * - Somebody does not take what is sent to him: END_MS later he is left alone. */
+ * Failure handling:
+ * - If the new process exits before it serves, the store is reopened and rewritten, in case the new process changed it.
+ *   Requests resume, and leases have lost no time, because the lease clock was paused.
+ * - If the new process does not serve within TAKEOVER_TIMEOUT_MS, it is killed, which is handled like any other exit.
+ *   It cannot be left running, because it holds the store and might resume.
+ * - If the store cannot be reopened, this process exits so that its supervisor can restart it.
+ * - Clients that do not read their remaining replies are dropped after DRAIN_TIMEOUT_MS. */
 #include "config.h" /* _GNU_SOURCE */
 
 #include "daemon/upgrade/old_process.h"
@@ -27,9 +27,9 @@
 #include "nameserver/module.h"
 #include "sys/sd_notify.h"
 
-#define TAKE_MS      60000 /* for a million instances on a slow disk */
+#define TAKE_MS      60000 /* long enough to load a million instances from a slow disk */
 #define END_MS       5000
-#define REOPEN_TRIES 200 /* of REOPEN_MS: a process that was killed may hold the file for a moment */
+#define REOPEN_TRIES 200 /* REOPEN_MS apart; a killed process may hold the store's lock for a moment */
 #define REOPEN_MS    10
 
 static void set_stage(struct server *s, enum successor_stage stage)
@@ -51,13 +51,13 @@ static void part(struct server *s)
     server_store_discard(&x->saved);
 }
 
-/* It is not to be. */
+/* Rejects the upgrade, sends the reason to the new process, and listens for the next request. */
 static void refuse(struct server *s, const char *why)
 {
     char text[ERR_TEXT_MAX + 4];
     snprintf(text, sizeof(text), "no %s", why);
     log_event(LOG_LEVEL_WARN, "upgrade_failed", "pid", LOG_NUM(s->successor.pid), "reason", why, NULL);
-    handover_say(s->successor.fd, text); /* it sees the end in any case */
+    handover_say(s->successor.fd, text); /* If this fails, the peer still sees the disconnect. */
     part(s);
     set_stage(s, SUCCESSOR_NONE);
     ev_io_start(s->env.loop, &s->successor.on_connect);
@@ -65,7 +65,7 @@ static void refuse(struct server *s, const char *why)
 
 /* ── sockets ── */
 
-/* "sockets OWNERS": a letter for each descriptor. */
+/* Sends the batched descriptors as "sockets OWNERS", with one owner letter per descriptor, and starts a new batch. */
 static int flush_sockets(struct server *s, struct handover_message *m)
 {
     int rc = m->n_fds > 0 ? handover_send(s->successor.fd, m) : 0;
@@ -109,7 +109,7 @@ static int greet(struct server *s)
     return rc == 0 ? handover_say(s->successor.fd, to.message.text) : rc;
 }
 
-/* ── who may ── */
+/* ── upgrade preconditions ── */
 
 static size_t read_groups(const char *path, char *out, size_t cap)
 {
@@ -120,7 +120,8 @@ static size_t read_groups(const char *path, char *out, size_t cap)
     return n > 0 ? (size_t)n : 0;
 }
 
-/* Would the service manager take it for the service's process? It ends what is left of a service whose process ends. */
+/* Returns true if `pid` is in our cgroup. Otherwise systemd would not accept it as the service's main process, and
+ * would stop the service when this process exits. */
 static bool is_of_service(pid_t pid)
 {
     char path[64], ours[4096], theirs[4096];
@@ -129,7 +130,7 @@ static bool is_of_service(pid_t pid)
     return read_groups(path, theirs, sizeof(theirs)) == n && memcmp(ours, theirs, n) == 0;
 }
 
-/* NULL: nothing. */
+/* Returns the reason why process `pid` cannot replace this one, or NULL if it can. */
 static const char *obstacle(pid_t pid)
 {
     if (getpid() == 1 || pid == 0)
@@ -140,7 +141,7 @@ static const char *obstacle(pid_t pid)
     return NULL;
 }
 
-/* ── the registry ── */
+/* ── registry handover ── */
 
 static bool is_settled(const struct server *s)
 {
@@ -148,7 +149,7 @@ static bool is_settled(const struct server *s)
            !modules_status(&s->modules).has_pending;
 }
 
-/* Another store for the core; `vtable` NULL: the one that the server had. */
+/* Switches the core to another store backend. A NULL `vtable` switches back to the original one. */
 static int change_store(struct server *s, const struct store_vtable *vtable, struct err *e)
 {
     struct store *store;
@@ -169,7 +170,8 @@ static int change_store(struct server *s, const struct store_vtable *vtable, str
     return rc;
 }
 
-/* A store with a file lets go of it; one without is written into a file; a shared one needs neither. */
+/* Makes the registry available to the new process: closes a durable store, or saves a memory store to a temporary file.
+ * A shared store needs neither. */
 static int release_registry(struct server *s, struct err *e)
 {
     modules_emit(&s->modules, MODULE_SAVE);
@@ -195,7 +197,7 @@ static void give(struct server *s)
         m.fds[m.n_fds++] = fileno(memory[i]);
     snprintf(m.text, sizeof(m.text), "given %" PRIu64 " %" PRIu64 " %s", s->registry_id,
              registry_revision(s->env.registry), s->successor.saved != NULL ? s->successor.saved : "");
-    (void)!handover_send(s->successor.fd, &m); /* if it has gone, the loop tells */
+    (void)!handover_send(s->successor.fd, &m); /* on_message detects it if the new process has exited. */
     for (size_t i = 0; i < n; i++)
         if (memory[i] != NULL)
             fclose(memory[i]);
@@ -224,7 +226,7 @@ static void take_back(struct server *s)
     ev_io_start(s->env.loop, &s->successor.on_connect);
 }
 
-/* ── the end ── */
+/* ── draining and exit ── */
 
 static void step_down(struct server *s)
 {
@@ -235,7 +237,7 @@ static void step_down(struct server *s)
     snprintf(state, sizeof(state), "MAINPID=%d", (int)x->pid);
     supervisor_tell(state);
     sockets_leave(&s->sockets);
-    close(x->on_connect.fd); /* its name is the successor's */
+    close(x->on_connect.fd); /* releases the socket name for the new process */
     x->on_connect.fd = -1;
     for (unsigned i = 0; i < s->env.n_workers; i++)
         worker_finish(s->env.nameserver->workers[i]);
@@ -274,7 +276,7 @@ static void on_gone(struct server *s)
     struct successor *x = &s->successor;
     part(s);
     if (x->stage == SUCCESSOR_SERVES)
-        return; /* there is no way back */
+        return; /* The handover is complete and cannot be rolled back. */
     log_event(LOG_LEVEL_WARN, "upgrade_failed", "pid", LOG_NUM(x->pid), "reason",
               "the new process exited before it was ready to serve", NULL);
     if (x->stage == SUCCESSOR_READS) {
@@ -311,7 +313,7 @@ static void on_connect(struct ev_loop *loop, struct ev_io *io, int events)
     x->fd = handover_accept(io->fd, &x->pid);
     if (x->fd < 0)
         return;
-    ev_io_stop(loop, io); /* one at a time */
+    ev_io_stop(loop, io); /* Allow only one upgrade at a time. */
     const char *why = obstacle(x->pid);
     if (why != NULL) {
         refuse(s, why);
@@ -326,7 +328,7 @@ static void on_connect(struct ev_loop *loop, struct ev_io *io, int events)
         refuse(s, "cannot send the sockets to the new process");
 }
 
-/* The loop hears of its end. */
+/* Kills a new process that has missed its deadline. on_message then sees the disconnect and rolls back. */
 static void end_late(struct successor *x, uint64_t now_ms)
 {
     bool is_awaited = x->stage >= SUCCESSOR_STARTS && x->stage <= SUCCESSOR_READS;
@@ -385,6 +387,6 @@ void successor_stop(struct server *s)
     if (x->on_connect.fd >= 0)
         close(x->on_connect.fd);
     if (x->stage == SUCCESSOR_READS && s->env.stop == STOP_SIGNAL)
-        (void)kill(x->pid, SIGTERM); /* it has all that it needs, and would go on: the service is to end */
+        (void)kill(x->pid, SIGTERM); /* The service is being stopped, but the new process would keep running. */
     part(s);
 }

@@ -1,21 +1,21 @@
-/* The functions of etcd/etcd.h: each is a message, a row that says how it may be treated, and a way to tell its end.
+/* Implements the calls of etcd/etcd.h. Each encodes a request and has an etcd_method, which defines its retry policy
+ * and completion handler.
  *
- * A watch is a stream of its own, with one watch on it. What can go wrong with one, beside its member:
- *   - `from` is compacted: etcd says so on the stream and then is silent for ever.
- *   - Etcd 3.4 may tell events again (after a member has caught up by a snapshot): what is not newer than the last one
- *     is left out. */
+ * Each watch uses its own gRPC stream. Two behaviours of etcd need handling:
+ * - If the start revision is compacted, etcd reports this in a message but leaves the stream open forever.
+ * - etcd 3.4 may repeat events after a member has caught up from a snapshot. Repeated events are dropped. */
 #include "etcd/io/client_private.h"
 
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
-#define WATCH_MS 5000 /* until etcd says that there is a watch */
+#define WATCH_MS 5000 /* Timeout for etcd to confirm a new watch. */
 
 struct etcd_watcher {
     struct etcd_rpc *rpc;
     struct etcd_watch_handler handler;
-    int64_t next; /* the first revision that is news */
+    int64_t next; /* First revision that has not been delivered yet. */
 };
 
 static void begin(const struct etcd_caller *k, int code, struct etcd_bytes message, const struct etcd_rpc_options *o)
@@ -33,7 +33,7 @@ static struct etcd_client *client_of(struct etcd *e)
 
 #define MALFORMED "malformed response from etcd"
 
-/* An answer that cannot be read says nothing about what was done. */
+/* Maps a decoding error to ERR_UNAVAILABLE, because the outcome of the request is unknown. */
 static int decoded(int code, const char **why)
 {
     if (code == 0)
@@ -108,7 +108,7 @@ static void finish_lease(const struct etcd_caller *k, int code, const char *why,
 
 static void call_grant(struct etcd *e, int64_t ttl_s, uint32_t timeout_ms, etcd_lease_done *done, void *arg)
 {
-    /* Made twice it leaves a lease behind that nobody uses, and that ends by itself. */
+    /* A retry is safe: at worst it creates an unused lease, which expires by itself. */
     static const struct etcd_method method = {
         .path = "/etcdserverpb.Lease/LeaseGrant", .is_repeatable = true, .needs_leader = true, .finish = finish_lease};
     struct etcd_caller k = {.client = client_of(e), .method = &method, .done = (void (*)(void))done, .arg = arg};
@@ -119,7 +119,7 @@ static void call_grant(struct etcd *e, int64_t ttl_s, uint32_t timeout_ms, etcd_
 
 static void call_keepalive(struct etcd *e, int64_t lease, uint32_t timeout_ms, etcd_lease_done *done, void *arg)
 {
-    /* A stream by etcd's definition, of one question and one answer here. */
+    /* etcd defines this method as a stream, but this client sends one request and reads one response. */
     static const struct etcd_method method = {.path = "/etcdserverpb.Lease/LeaseKeepAlive",
                                               .is_repeatable = true,
                                               .needs_leader = true,
@@ -143,7 +143,7 @@ static void call_revoke(struct etcd *e, int64_t lease, uint32_t timeout_ms, etcd
 
 /* ── members ── */
 
-/* Whoever is told knows the endpoint, so `why` need not begin with it. */
+/* Strips the "ENDPOINT: " prefix from an error message, because the status callback receives the endpoint anyway. */
 static const char *without_endpoint(const char *why, const char *endpoint)
 {
     size_t len = strlen(endpoint);
@@ -225,7 +225,7 @@ static void watch_news(const struct etcd_caller *k, struct etcd_bytes message)
     if (news.n == 0)
         return;
     w->next = news.events[news.n - 1].kv.mod_revision + 1;
-    w->handler.events(w->handler.arg, &news.header, news.events, news.n); /* may cancel: the last use of w */
+    w->handler.events(w->handler.arg, &news.header, news.events, news.n); /* The callback may free `w`. */
 }
 
 static struct etcd_watcher *call_watch(struct etcd *e, const struct etcd_watch *watch,

@@ -1,16 +1,14 @@
-/* Which member of etcd is used.
+/* Selects the etcd member that the client uses.
  *
- * The happy path: the first call makes the client look around; the first member that answers is used, by all calls and
- * watches, until it fails. One at a time keeps the order of things simple: what was read from a member, its watch will
- * tell, too.
+ * The first call triggers a connection. The first member that responds serves all calls and watches until it fails.
+ * Using one member at a time ensures that the watch also delivers every change that a read has seen.
  *
- * What can go wrong:
- *   - A member is gone (its connection ends), or mute (net/grpc.h finds out): the next one is tried, and after
- *     STAGGER_MS without an answer one more beside it.
- *   - A member answers but has no leader, or one that does not answer: after DOUBT_MS without any answer that needs one
- *     it is left. Elections take less.
- *   - All are gone: each is tried after a pause of its own.
- *   - A member says that it goes (GOAWAY): what it still answers is waited for, new calls go elsewhere. */
+ * - If the connection closes or times out (see net/grpc.h), the client tries the next member. After STAGGER_MS without
+ *   a response, it tries another one in parallel.
+ * - If a member responds but has no working leader, the client fails over after NO_LEADER_MS without a successful
+ *   request that needs the leader. An election takes less time than that.
+ * - If all members are down, each is retried with its own backoff.
+ * - After a GOAWAY, in-flight calls may still complete, and new calls go to another member. */
 #include "etcd/io/client_private.h"
 
 #include <stdio.h>
@@ -25,9 +23,9 @@
 #define DOUBT_MS     2500
 #define PAUSE_MIN_MS 100
 #define PAUSE_MAX_MS 2000
-#define HOLD_MAX     (64u << 20) /* bytes of answers that are not complete */
+#define HOLD_MAX     (64u << 20) /* Maximum bytes buffered for incomplete responses. */
 
-/* ── looking ── */
+/* ── member selection ── */
 
 void etcd_client_look(struct etcd_client *c, uint32_t within_ms)
 {
@@ -47,7 +45,7 @@ static void use(struct etcd_client *c, struct etcd_endpoint *p)
     log_event(LOG_LEVEL_INFO, "etcd_endpoint_selected", "endpoint", p->text, NULL);
 }
 
-/* Uses a member that is there, or tries one more. */
+/* Selects a connected member, or starts connecting to one more. */
 static void seek(struct etcd_client *c)
 {
     uint64_t now_ms = clock_mono_ms(), next_ms = UINT64_MAX;
@@ -72,7 +70,7 @@ static void on_look(struct ev_loop *loop, ev_timer *timer, int events)
 {
     struct etcd_client *c = timer->data;
     if (c->current != NULL && !grpc_is_ready(c->current->grpc))
-        c->current = NULL; /* it has said that it goes */
+        c->current = NULL; /* The member has sent GOAWAY. */
     if (c->current == NULL)
         seek(c);
     if (c->current != NULL && !etcd_login_is_done(c))
@@ -82,7 +80,7 @@ static void on_look(struct ev_loop *loop, ev_timer *timer, int events)
 
 /* ── endpoints ── */
 
-/* Not to be used for a while. */
+/* Takes a failed endpoint out of use for an exponentially growing, jittered delay. */
 static void pause_endpoint(struct etcd_endpoint *p, const char *why)
 {
     struct etcd_client *c = p->client;
@@ -148,9 +146,9 @@ void etcd_endpoint_doubt(struct etcd_endpoint *p, const char *why)
     etcd_client_look(c, 0);
 }
 
-/* ── life ── */
+/* ── lifecycle ── */
 
-/* "https://etcd-1:2379", "[2001:db8::1]", "10.0.0.1" */
+/* Parses an endpoint such as "https://etcd-1:2379", "[2001:db8::1]" or "10.0.0.1". */
 static int parse_endpoint(const char *text, bool has_tls, struct etcd_endpoint *p, struct err *e)
 {
     char rest[8] = "", end = '\0';
@@ -205,7 +203,7 @@ static int fill(struct etcd_client *c, const struct etcd_client_options *o, stru
 static void on_refuse(struct ev_loop *loop, ev_timer *timer, int events)
 {
     struct etcd_client *c = timer->data;
-    size_t n = c->n_refusals; /* who is told may be refused again */
+    size_t n = c->n_refusals; /* The callbacks may append more entries, which the next run handles. */
     for (size_t i = 0; i < n; i++) {
         struct etcd_refusal r = c->refusals[i];
         int code = r.code == ERR_NOMEM ? ERR_UNAVAILABLE : r.code;

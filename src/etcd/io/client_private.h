@@ -1,5 +1,5 @@
-/* Between client.c (members: which one is used), rpc.c (calls: where they are, and what becomes of them),
- * login.c (tokens) and calls.c (what is asked and answered). */
+/* Internals of the etcd client, shared by client.c (member selection), rpc.c (call state and retries), login.c
+ * (authentication) and calls.c (the individual requests). */
 #ifndef ETCD_IO_CLIENT_PRIVATE_H
 #define ETCD_IO_CLIENT_PRIVATE_H
 
@@ -10,116 +10,117 @@
 #include "net/grpc.h"
 
 #define ETCD_REFUSALS_MAX 256
-#define ETCD_AGAIN_MS     100 /* before what has failed for the moment is sent again */
+#define ETCD_AGAIN_MS     100 /* Delay before a retry after a transient failure. */
 
 struct etcd_client;
 
 struct etcd_endpoint {
     struct etcd_client *client;
-    char host[GRPC_HOST_MAX + 1], text[GRPC_HOST_MAX + 10]; /* text: with the port, for people */
+    char host[GRPC_HOST_MAX + 1], text[GRPC_HOST_MAX + 10]; /* `text` is "host:port", for messages. */
     uint16_t port;
-    struct grpc *grpc; /* NULL: no connection */
-    unsigned failures; /* since it last showed that it has a leader */
-    uint64_t retry_ms; /* not used before */
-    uint64_t well_ms;  /* when it did show that, or began to be used */
+    struct grpc *grpc; /* NULL while disconnected. */
+    unsigned failures; /* Failures since the member last proved that it has a leader. */
+    uint64_t retry_ms; /* The member is not used before this time (backoff). */
+    uint64_t well_ms;  /* When the member was selected or last proved that it has a leader. */
 };
 
-struct etcd_caller { /* whom to tell, and how */
+struct etcd_caller { /* The completion callback of a call, with its context. */
     struct etcd_client *client;
     const struct etcd_method *method;
-    void (*done)(void); /* of the type that method->finish knows */
+    void (*done)(void); /* method->finish casts this pointer to the actual callback type. */
     void *arg;
-    int64_t lease;        /* keepalive */
-    const char *endpoint; /* status */
+    int64_t lease;        /* Lease ID, for keepalive calls only. */
+    const char *endpoint; /* The member's "host:port", for status calls only. */
 };
 
 struct etcd_method {
     const char *path;
-    bool is_repeatable; /* twice does no harm */
-    bool needs_leader;  /* an answer shows that the member has one */
+    bool is_repeatable; /* The call is safe to repeat if its outcome is unknown. */
+    bool needs_leader;  /* A successful response proves that the member has a leader. */
     bool needs_no_token;
-    /* The end. `answer` is empty unless code is 0. */
+    /* Called when the call completes. `response` is empty unless `code` is 0. */
     void (*finish)(const struct etcd_caller *k, int code, const char *why, struct etcd_bytes answer);
-    /* A message of a stream; NULL: it is none. */
+    /* Called for each message of a streaming call. NULL for unary methods. */
     void (*news)(const struct etcd_caller *k, struct etcd_bytes message);
 };
 
-struct etcd_rpc; /* a call on its way */
+struct etcd_rpc; /* A pending call. */
 
 struct etcd_client {
-    struct etcd etcd; /* first */
+    struct etcd etcd; /* Must be the first member. */
     struct ev_loop *loop;
     struct tls *tls;
     char *server_name;
     struct rng rng;
 
     struct etcd_endpoint *endpoints;
-    size_t n_endpoints, first;     /* first: to be tried */
-    struct etcd_endpoint *current; /* NULL: none is used */
-    ev_timer look;                 /* at those who wait */
-    char why[ERR_TEXT_MAX];        /* the latest failure of an endpoint */
+    size_t n_endpoints, first;     /* `first` is the index of the endpoint to try first. */
+    struct etcd_endpoint *current; /* The member in use, or NULL if none is selected. */
+    ev_timer look;                 /* Timer that sends the waiting calls. */
+    char why[ERR_TEXT_MAX];        /* Error message of the latest endpoint failure. */
 
-    struct list waiting, sent; /* struct etcd_rpc */
-    struct arena in, out;      /* answers, requests */
+    struct list waiting, sent; /* Lists of struct etcd_rpc. */
+    struct arena in, out;      /* Memory for decoded responses and encoded requests. */
     ev_timer refuse;
-    struct etcd_refusal { /* calls that could not even begin: told from the loop */
+    struct etcd_refusal { /* Calls that failed to start. The event loop runs their callbacks later. */
         struct etcd_caller caller;
         int code;
     } refusals[ETCD_REFUSALS_MAX];
     size_t n_refusals;
 
     char *user, *password;
-    char *token;    /* NULL: none yet; "": none is needed */
-    unsigned login; /* number of the token */
+    char *token;    /* Authentication token; NULL before login, and "" if etcd requires none. */
+    unsigned login; /* Incremented for each new token. */
     bool is_logging_in;
-    uint64_t login_ms; /* not again before */
+    uint64_t login_ms; /* Earliest time of the next login attempt. */
 };
 
 /* ── client.c ── */
 
-/* Looks at those who wait, from the loop, not later than that: finds a member, a token, and sends them. */
+/* Schedules the dispatch timer, which selects a member, logs in and sends the waiting calls, within `within_ms`. */
 void etcd_client_look(struct etcd_client *c, uint32_t within_ms);
-/* Opens a connection if there is none. ERR_NOMEM, ERR_IO. */
+/* Connects to the endpoint unless it already has a connection. Returns 0, ERR_NOMEM or ERR_IO. */
 int etcd_endpoint_connect(struct etcd_endpoint *p) MUST_CHECK;
-/* The member has answered what needs a leader; or could not. */
+/* Record the success or failure of a request that needs the etcd leader. Persistent failures cause a failover. */
 void etcd_endpoint_well(struct etcd_endpoint *p);
 void etcd_endpoint_doubt(struct etcd_endpoint *p, const char *why);
 
 /* ── rpc.c ── */
 
 struct etcd_rpc_options {
-    uint32_t timeout_ms;            /* of a stream: until etcd_rpc_settle */
-    struct etcd_endpoint *endpoint; /* the only one that will do; NULL: any */
-    bool is_local;                  /* what the member knows will do: no leader is needed */
+    uint32_t timeout_ms;            /* For a stream, applies only until etcd_rpc_established. */
+    struct etcd_endpoint *endpoint; /* Send only to this member; NULL allows any member. */
+    bool is_local;                  /* The member can respond from local data, without a leader. */
 };
-/* `message` is copied. NULL: no memory; then nothing is told. */
+/* Starts a call with a copy of `message`. If out of memory, returns NULL and runs no callback. */
 struct etcd_rpc *etcd_rpc_start(const struct etcd_caller *k, struct etcd_bytes message,
                                 const struct etcd_rpc_options *o);
-/* The end of a call that could not begin. */
+/* Fails a call that could not be started. Its callback runs later, from the event loop. */
 void etcd_rpc_refuse(const struct etcd_caller *k, int code);
+/* Aborts and frees the call without running its callback. */
 void etcd_rpc_cancel(struct etcd_rpc *r);
-/* The stream is there: from now on it has all the time in the world, and is not made again when it ends. */
+/* Marks a stream as established. It then has no timeout and is not restarted when it ends. */
 void etcd_rpc_settle(struct etcd_rpc *r);
-/* Etcd refuses what the call was sent as: it is made again with a new token. False: that did not help before. */
+/* Retries the call with a new token after an authentication error. Returns false if the retry limit is reached. */
 bool etcd_rpc_log_in_again(struct etcd_rpc *r);
-/* Sends what can be sent. */
+/* Sends every waiting call for which a member and a token are available. */
 void etcd_rpc_send_waiting(struct etcd_client *c);
-/* The member is not used any more: what can be made again waits for another one, watches end, other calls may still be
- * answered. */
+/* Handles a failover away from `p`: requeues its idempotent calls and ends its watches. Other calls stay in flight. */
 void etcd_rpc_leave(struct etcd_endpoint *p, const char *why);
-/* Ends all that wait: for this endpoint; or, if it is NULL, for any. */
+/* Fails the waiting calls that are pinned to endpoint `p`, or all waiting calls if `p` is NULL. */
 void etcd_rpc_end_waiting(struct etcd_client *c, const struct etcd_endpoint *p, int code, const char *why);
+/* Frees all calls and watchers without running their callbacks. */
 void etcd_rpc_free_all(struct etcd_client *c);
 
 /* ── login.c ── */
 
-/* There is a token, or none is needed. */
+/* Returns true if the client has an authentication token or needs none. */
 bool etcd_login_is_done(const struct etcd_client *c);
-/* Gets one, if that is due; there must be a member that is used. */
+/* Requests a token, unless a login is in progress or backing off. A member must be selected. */
 void etcd_login_begin(struct etcd_client *c);
-/* The token with this number is worth nothing. */
+/* Discards the current token if its serial number is `token_serial`. */
 void etcd_login_forget(struct etcd_client *c, unsigned login);
-/* Etcd's answer is about who we are, not about what we want. */
+/* Returns true if the error means that the token is missing, invalid or expired. */
 bool etcd_login_is_refused(int status, const char *why);
 
 /* ── calls.c ── */

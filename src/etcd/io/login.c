@@ -1,12 +1,11 @@
-/* The token that stands for user and password.
+/* Exchanges the user name and password for an authentication token. Calls wait until the token has arrived.
  *
- * The happy path: the first call finds no token and waits, etcd gives one, all that wait are sent with it.
+ * A token becomes invalid after a few idle minutes, when the member that stores it restarts, and whenever etcd's users
+ * change. The client then requests a new one. etcd 3.4 rejects a watch with an old token as "permission denied", so
+ * that error also triggers a login.
  *
- * What can go wrong: tokens end after some idle minutes, with a restart of the member that keeps them, and with each
- * change of etcd's users; etcd says so, and a new one is asked for. etcd 3.4 refuses a watch with an old token as if
- * the user had no right to it, so that answer counts here, too. A wrong password is told to all that wait; it is tried
- * again, but not often: each try costs etcd 0.1 s of CPU. An etcd without authentication needs no token, whatever is
- * configured. */
+ * A wrong password fails all waiting calls. The login is retried only after a delay, because each attempt costs etcd
+ * 0.1 s of CPU time. If etcd has authentication disabled, no token is used even if a user is configured. */
 #include "etcd/io/client_private.h"
 
 #include <stdlib.h>
@@ -14,8 +13,8 @@
 
 #include "base/io/clock.h"
 
-#define LOGIN_MS 5000 /* for an answer */
-#define PAUSE_MS 1000 /* after a refusal */
+#define LOGIN_MS 5000 /* Timeout of a login request. */
+#define PAUSE_MS 1000 /* Delay before the next attempt after a rejected login. */
 
 bool etcd_login_is_done(const struct etcd_client *c)
 {

@@ -1,11 +1,10 @@
-/* Plain structs to and from protobuf.
+/* Converts plain structs to and from protobuf.
  *
- * The happy path: a request is built as a tree of protobuf-c's structs in the arena and packed there; an answer is
- * unpacked into the arena, and its arrays are made anew as the structs that the caller knows, which point to the same
- * bytes.
+ * A request is built as a tree of protobuf-c structs in the arena and packed there. A response is unpacked into the
+ * arena, and its arrays are converted to the structs of etcd/etcd.h, which point to the unpacked bytes.
  *
- * What can go wrong: an answer may lack every part (protobuf knows no missing field), so each pointer is looked at. A
- * message may have many more pieces than its size suggests: unpacked_max bounds them. */
+ * Every protobuf field is optional, so the decoders check each pointer. An unpacked message can be much larger than its
+ * encoding; unpacked_max limits its size. */
 #include "etcd/io/message.h"
 
 #include <string.h>
@@ -14,7 +13,7 @@
 
 #define REQUEST_MAX (64 << 20)
 
-enum { COMPARE_CREATE = 1, COMPARE_MOD = 2, COMPARE_LEASE = 4 }; /* etcd's CompareTarget */
+enum { COMPARE_CREATE = 1, COMPARE_MOD = 2, COMPARE_LEASE = 4 }; /* Values of etcd's enum CompareTarget. */
 enum { EVENT_DELETE = 1 };
 
 /* ── memory ── */
@@ -26,7 +25,7 @@ static void *take(void *arena, size_t n)
 
 static void keep(void *arena, void *p)
 {
-    /* All goes at once. */
+    /* Nothing to do: the arena is freed as a whole. */
 }
 
 static void *take_message(struct arena *s, const ProtobufCMessageDescriptor *type)
@@ -37,7 +36,7 @@ static void *take_message(struct arena *s, const ProtobufCMessageDescriptor *typ
     return m;
 }
 
-/* Room for at least one: a NULL always means that there is no memory. */
+/* Allocates at least one element, so that NULL always means out of memory. */
 static void *take_array(struct arena *s, size_t n, size_t size)
 {
     return arena_alloc(s, (n > 0 ? n : 1) * size);
@@ -53,8 +52,8 @@ static int pack(struct arena *s, const ProtobufCMessage *m, struct etcd_bytes *o
     return 0;
 }
 
-/* What a message may take when it is unpacked. Keys without values take 8 times their bytes, answers to puts 40 times,
- * but those are few. */
+/* Returns the memory limit for unpacking a message of `len` bytes. Keys without values expand 8 times. Responses to
+ * puts expand 40 times, but there are few of them. */
 static size_t unpacked_max(size_t len)
 {
     size_t of_small = 16384 + 64 * len, of_large = (64 << 20) + 4 * len;
@@ -237,7 +236,7 @@ int etcd_encode_login(struct arena *s, const char *user, const char *password, s
     return pack(s, &m->base, out);
 }
 
-/* ── answers ── */
+/* ── responses ── */
 
 static struct etcd_header header_of(const Pb__Header *h)
 {
@@ -270,7 +269,7 @@ int etcd_decode_range(struct arena *s, struct etcd_bytes in, struct etcd_range_r
     return 0;
 }
 
-/* A get of one key. */
+/* Converts the result of an ETCD_GET operation, which has at most one key. */
 static int fill_got(struct arena *s, const Pb__RangeResponse *m, struct etcd_op_result *out)
 {
     struct etcd_kv *kv = m->n_kvs > 0 ? arena_alloc(s, sizeof(*kv)) : NULL;

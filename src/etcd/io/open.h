@@ -10,7 +10,7 @@
 /* Reads the password into `*password` (NULL if there is none; free it with secret_free) and verifies that the TLS files
  * are usable. Returns 0, ERR_IO, ERR_BADARG or ERR_NOMEM. */
 int etcd_load_credentials(const struct config_etcd *c, void **password, struct err *e) MUST_CHECK;
-/* Borrows `c` and `password`. Free the client with etcd_client_free. Returns the same errors. */
+/* Creates a client, which etcd_client_free frees. Borrows `c` and `password`. Fails like etcd_load_credentials. */
 int etcd_open(struct ev_loop *loop, const struct config_etcd *c, const char *password, struct etcd **out,
               struct err *e) MUST_CHECK;
 /* Stores the expiry of the client certificate (wall clock), unless there is none or its file is unreadable. */

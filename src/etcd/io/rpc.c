@@ -1,13 +1,12 @@
-/* Calls of the etcd client from their beginning to their end, across members.
- *
- * The happy path: there is a member that is used, the call is sent at once, its answer is told.
+/* Tracks each etcd call from start to completion, including retries on other members.
  *
  *     etcd_rpc_start ──► waiting ──► sent ──► method->finish
  *                           ▲         │
- *                           └─────────┘ not processed for certain, or harmless to repeat
+ *                           └─────────┘ retry, if idempotent or certainly not processed
  *
- * What can go wrong: no member, no token: the call waits, and its own time is the bound. A member that fails gives its
- * calls back; those that may have been done and must not be done twice end with ERR_UNAVAILABLE. */
+ * A call is sent immediately if a member and a token are available; otherwise it waits, at most until its timeout. When
+ * a member fails, its calls return to the waiting list. A call that may have been applied and is not idempotent fails
+ * with ERR_UNAVAILABLE instead. */
 #include "etcd/io/client_private.h"
 
 #include <stdio.h>
@@ -17,17 +16,17 @@
 #include "base/io/clock.h"
 #include "base/must.h"
 
-#define LOGINS_MAX 2 /* new tokens for one call */
+#define LOGINS_MAX 2 /* Maximum number of times that one call is retried with a new token. */
 
 struct etcd_rpc {
-    struct list link; /* in client.waiting, without `call`; or in client.sent */
+    struct list link; /* In client.waiting while `call` is NULL, otherwise in client.sent. */
     struct etcd_caller caller;
-    struct etcd_endpoint *endpoint; /* where it is, or was last */
+    struct etcd_endpoint *endpoint; /* The member to which the call is pinned or was last sent. */
     struct grpc_call *call;
     ev_timer timer;
     uint64_t deadline_ms;
-    unsigned login, n_logins; /* the token that it was sent with; how often one was refused */
-    bool is_fixed;            /* no other endpoint will do */
+    unsigned login, n_logins; /* Serial number of the token that was sent; number of rejected tokens. */
+    bool is_fixed;            /* The call may be sent only to `endpoint`. */
     bool needs_leader, is_settled;
     size_t len;
     uint8_t message[];
@@ -63,7 +62,7 @@ static void wait(struct etcd_rpc *r)
     list_push(&r->caller.client->waiting, &r->link);
 }
 
-/* ── the end of a gRPC call ── */
+/* ── completion ── */
 
 static int code_of(int status, const char *why)
 {
@@ -73,9 +72,9 @@ static int code_of(int status, const char *why)
         return ERR_BADARG;
     case GRPC_NOT_FOUND:
         return ERR_NOTFOUND;
-    case GRPC_OUT_OF_RANGE: /* a revision that is too old, or that is not yet */
+    case GRPC_OUT_OF_RANGE: /* The revision is compacted or in the future. */
         return strstr(why, "compacted") != NULL ? ERR_NOTFOUND : ERR_BADARG;
-    case GRPC_RESOURCE_EXHAUSTED: /* to repeat it helps against "too many requests", not against this */
+    case GRPC_RESOURCE_EXHAUSTED: /* "too many requests" is worth a retry, but an exhausted quota is not. */
         return strstr(why, "space exceeded") != NULL ? ERR_LIMIT : ERR_UNAVAILABLE;
     case GRPC_PERMISSION_DENIED:
     case GRPC_UNAUTHENTICATED:
@@ -140,7 +139,7 @@ static void on_timer(struct ev_loop *loop, ev_timer *timer, int events)
 
 /* ── sending ── */
 
-/* Where it can go now, or NULL. */
+/* Returns the endpoint to which the call can be sent now, or NULL if the call must wait. */
 static struct etcd_endpoint *way(const struct etcd_rpc *r)
 {
     struct etcd_client *c = r->caller.client;
@@ -161,14 +160,14 @@ static void send_rpc(struct etcd_rpc *r, struct etcd_endpoint *p)
     if (method->news != NULL) {
         request.is_stream = true;
         headers[request.n_headers++] =
-            (struct grpc_header){"hasleader", "true"}; /* ends the stream when there is none */
+            (struct grpc_header){"hasleader", "true"}; /* Makes etcd end the stream if it has no leader. */
     } else {
         request.timeout_ms = r->deadline_ms > now_ms ? (uint32_t)(r->deadline_ms - now_ms) : 1;
     }
     if (c->token != NULL && c->token[0] != '\0')
         headers[request.n_headers++] = (struct grpc_header){"token", c->token};
     r->call = grpc_call(p->grpc, &request, &(struct grpc_handler){.arg = r, .message = on_message, .ended = on_ended});
-    if (r->call == NULL) /* no memory: it goes on waiting */
+    if (r->call == NULL) /* Out of memory: the call stays in the waiting list. */
         return;
     r->endpoint = p;
     r->login = c->login;
@@ -209,7 +208,7 @@ struct etcd_rpc *etcd_rpc_start(const struct etcd_caller *k, struct etcd_bytes m
     list_push(&c->waiting, &r->link);
     ev_timer_init(&r->timer, on_timer, o->timeout_ms / 1e3, 0.);
     r->timer.data = r;
-    ev_now_update(c->loop); /* relative to now, not to the beginning of a long turn */
+    ev_now_update(c->loop); /* Count the timeout from now, not from the start of this event loop iteration. */
     ev_timer_start(c->loop, &r->timer);
     struct etcd_endpoint *p = way(r);
     if (p != NULL)
@@ -219,7 +218,7 @@ struct etcd_rpc *etcd_rpc_start(const struct etcd_caller *k, struct etcd_bytes m
     return r;
 }
 
-/* ── other ends ── */
+/* ── cancellation and failover ── */
 
 void etcd_rpc_cancel(struct etcd_rpc *r)
 {
@@ -287,7 +286,7 @@ void etcd_rpc_free_all(struct etcd_client *c)
     while (!list_is_empty(&c->sent)) {
         struct etcd_rpc *r = CONTAINER_OF(c->sent.next, struct etcd_rpc, link);
         if (r->caller.method->news != NULL)
-            free(r->caller.arg); /* the watcher */
+            free(r->caller.arg); /* A stream owns its struct etcd_watcher. */
         drop(r);
     }
 }

@@ -1,5 +1,4 @@
-/* The happy path is etcdsync/export.h's; here are the client, the log and how long keys outlive their writer. What can
- * go wrong with etcd becomes a line of log, and nothing else. */
+/* Configures the exporter (etcdsync/export.h) and its lease TTL. etcd failures are logged and are never fatal. */
 #include "config.h" /* _GNU_SOURCE */
 
 #include "etcdsync/io/exports.h"
@@ -11,12 +10,12 @@
 #include "etcd/options.h"
 #include "sys/random.h"
 
-#define OUTLIVE_S 60 /* a restart, or the election of another leader, is no news to those who read */
+#define OUTLIVE_S 60 /* Minimum lease TTL, long enough that readers do not notice a restart or a leader election. */
 
 struct exports {
     struct module_env *env;
     struct export *export;
-    char waits[ERR_TEXT_MAX]; /* why; "": it does not */
+    char waits[ERR_TEXT_MAX]; /* Current etcd error, or "". */
 };
 
 static void on_tell(void *arg, const char *why)
@@ -38,7 +37,7 @@ static int make_export(struct exports *x, struct etcd *etcd)
 {
     const struct config *c = x->env->config;
     const struct export_sink sink = {.arg = x, .tell = on_tell, .wake = on_wake};
-    uint32_t outlive_s = 2 * etcd_config(c)->session_s; /* another leader comes when this one's session is over */
+    uint32_t outlive_s = 2 * etcd_config(c)->session_s; /* A new leader is elected only after the session expires. */
     struct export_options o = {.ttl_s = outlive_s > OUTLIVE_S ? outlive_s : OUTLIVE_S, .seed = random_u64()};
     struct import_source *sources;
     int rc = import_sources(etcd_config(c)->export, etcd_config(c)->n_export, c->dns.domains, c->dns.n_domains,

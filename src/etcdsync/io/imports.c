@@ -1,5 +1,5 @@
-/* The happy path: a key appears, its instance is placed and answered at the end of the same turn; nothing of it is in
- * the store, because etcd has it. What can go wrong is import.h's business; here it becomes a line of log. */
+/* Runs the importer and logs its errors. On a standalone server, a new key becomes a static instance that is served by
+ * the end of the same event loop iteration. It is not written to the store, because etcd already persists it. */
 #include "config.h" /* _GNU_SOURCE */
 
 #include "etcdsync/io/imports_private.h"
@@ -11,9 +11,10 @@
 #include "etcd/options.h"
 #include "sys/random.h"
 
-#define PATIENCE_MS 5000 /* of a start */
+#define PATIENCE_MS 5000 /* Maximum time that startup waits for the initial import. */
 
-/* What is there at the start is no news: thousands of lines of log, and changes that nobody follows yet. */
+/* Passes the effects to the core. The initial import is quiet: it would flood the log, and no client is watching
+ * yet. */
 static void carry_out(struct imports *m)
 {
     for (size_t i = 0; i < m->effects.n; i++)
@@ -23,8 +24,8 @@ static void carry_out(struct imports *m)
     effects_clear(&m->effects);
 }
 
-/* While another process has the registry nothing changes in this one. What is refused as if memory had run out comes
- * again soon. */
+/* After a graceful upgrade has handed the registry to the new process, this process must not change it. Returning
+ * ERR_NOMEM makes the importer retry soon. */
 static int on_place(void *arg, const struct import_instance *i, const char *key, struct err *e)
 {
     struct imports *m = arg;
@@ -109,7 +110,8 @@ int imports_new(struct module_env *env, struct etcd *etcd, struct imports **out)
         return ERR_NOMEM;
     m->env = env;
     m->time = env->time;
-    m->patient_ms = env->cluster == NULL ? m->time->mono_ms + PATIENCE_MS : 0; /* a cluster's registry has them */
+    /* A cluster node does not wait, because the shared registry already contains the imported instances. */
+    m->patient_ms = env->cluster == NULL ? m->time->mono_ms + PATIENCE_MS : 0;
     m->look_ms = UINT64_MAX;
     list_init(&m->due);
     effects_init(&m->effects);
@@ -148,7 +150,8 @@ static void finish_startup(struct module_env *env, bool is_complete)
                   "impact", "DNS responses omit the instances that have not been imported yet", NULL);
     }
     env->emit(env, MODULE_SYNCED);
-    changes_restart(core_parts(env->core)->changes, registry_revision(env->registry)); /* the import was quiet */
+    /* The change log omits the initial import, so watchers must start after it. */
+    changes_restart(core_parts(env->core)->changes, registry_revision(env->registry));
     env->emit(env, MODULE_HISTORY_CHANGED);
     answers_set_view(env->answers, VIEW_CURRENT);
 }

@@ -1,5 +1,5 @@
-/* Instances that others write to etcd, in the registry: etcdsync/import.h with a client of etcd at one end, and at the
- * other what a server that is alone places as if files said it, and what the leader of a cluster registers. */
+/* Connects etcdsync/import.h to the registry. A standalone server adds imported instances as static instances, like
+ * those from service files. In a cluster, the leader registers them. */
 #ifndef ETCDSYNC_IO_IMPORTS_H
 #define ETCDSYNC_IO_IMPORTS_H
 
@@ -9,18 +9,19 @@
 
 struct imports;
 
-/* `*out` is NULL if nothing is to be imported; all below but imports_reply take that. ERR_NOMEM. */
+/* Returns 0 or ERR_NOMEM. Sets `*out` to NULL if no import is configured; all functions but imports_reply accept
+ * NULL. */
 int imports_new(struct module_env *env, struct etcd *etcd, struct imports **out) MUST_CHECK;
-void imports_free(struct imports *m); /* after the loop has ended */
-/* At the end of each turn; and when there is work without an event: both on the clock of turns (mono_ms). */
+void imports_free(struct imports *m); /* Call after the event loop has stopped. */
+/* Call imports_tick at the end of each event loop iteration. imports_next_ms returns its next deadline (mono_ms). */
 void imports_turn(struct imports *m);
 uint64_t imports_next_ms(const struct imports *m);
-bool imports_is_ready(const struct imports *m); /* the startup no longer waits for the import */
-/* Why etcd does not tell what others write; "": it does. */
+bool imports_is_ready(const struct imports *m); /* True once startup no longer waits for the import. */
+/* Returns the etcd error that stalls the import, or "" if there is none. */
 const char *imports_waits(const struct imports *m);
 void imports_counts(const struct imports *m, struct import_counts *out);
 
-/* Hooks of the core, in a cluster: the reply to a request, and each change. */
+/* Callbacks from the core, used in a cluster: the reply to a request of the import, and every registry change. */
 void imports_reply(void *arg, const struct effect *reply);
 void imports_change(struct imports *m, const struct effect *change);
 

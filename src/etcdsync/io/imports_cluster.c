@@ -1,12 +1,10 @@
-/* What is imported, in the registry that a cluster shares. Every node follows the keys; the leader registers what they
- * say, as anybody would, so that the instances are checked, shared out and answered like all others. Each says in its
- * metadata which key it is.
+/* Imports into a cluster's shared registry. Every node watches the keys, and the leader registers their instances like
+ * a normal client, so they are checked, rebalanced and served like all others. Each instance records its key in its
+ * metadata.
  *
- * The happy path: a key changes, its instance is due, and at the end of the turn what the key says is compared with
- * what is registered: one of REGISTER, DEREGISTER and nothing follows.
- *
- * What can go wrong: this node becomes the leader late, a request is refused, somebody deregisters an instance whose
- * key is there. All of it ends in another comparison. Who has registered the same id without a key keeps it. */
+ * A changed key queues its instance. At the end of the event loop iteration, the leader compares the key with the
+ * registry and issues REGISTER or DEREGISTER if they differ. The same reconciliation handles a leader change, a
+ * rejected request and a manual deregistration. A direct registration with the same ID takes precedence. */
 #include "config.h" /* _GNU_SOURCE */
 
 #include "etcdsync/io/imports_private.h"
@@ -16,8 +14,8 @@
 
 #include "base/log.h"
 
-#define AGAIN_MS 5000    /* after a request was refused */
-#define TELL_MS  3600000 /* between two lines of log about that */
+#define AGAIN_MS 5000    /* Delay before a full reconciliation after a rejected request. */
+#define TELL_MS  3600000 /* Minimum interval between log messages about rejected requests. */
 
 struct due {
     struct list link;
@@ -29,7 +27,7 @@ static int add_due(struct imports *m, const char *service, const char *id)
     struct due *d = malloc(sizeof(*d));
     if (d == NULL)
         return ERR_NOMEM;
-    strcpy(d->service, service); /* both are names that were checked */
+    strcpy(d->service, service); /* Both names have been validated, so they fit. */
     strcpy(d->id, id);
     list_push(&m->due, &d->link);
     turn_wake(m->env->turn);
@@ -47,7 +45,7 @@ int imports_want(void *arg, const struct import_instance *i, const char *key, st
     return imports_take(arg, i);
 }
 
-/* ── one instance ── */
+/* ── reconciling one instance ── */
 
 static void settle(struct imports *m, const struct due *d)
 {
@@ -73,7 +71,7 @@ void imports_reply(void *arg, const struct effect *reply)
     const char *why = reply->u.reply.text;
     if (reply->u.reply.code == 0)
         return;
-    if (m->time->mono_ms >= m->tell_ms) { /* what is wrong with one is wrong with many, each time */
+    if (m->time->mono_ms >= m->tell_ms) { /* Rate limit: an error usually affects many instances on every retry. */
         m->tell_ms = m->time->mono_ms + TELL_MS;
         log_event(LOG_LEVEL_WARN, "import_refused", "reason", why, "impact", "the operation will be retried", NULL);
     }
@@ -90,9 +88,9 @@ void imports_change(struct imports *m, const struct effect *change)
         m->look_ms = m->time->mono_ms + AGAIN_MS;
 }
 
-/* ── all of them ── */
+/* ── full reconciliation ── */
 
-/* Those whose keys have gone while nobody led. */
+/* Queues the imported instances whose keys were deleted, for example while the cluster had no leader. */
 static int look_for_orphans(struct imports *m)
 {
     int rc = 0;

@@ -1,4 +1,4 @@
-/* Shared by imports.c (a server that is alone) and imports_cluster.c (a node of a cluster). */
+/* Shared by imports.c (common code and standalone servers) and imports_cluster.c (cluster nodes). */
 #ifndef ETCDSYNC_IO_IMPORTS_PRIVATE_H
 #define ETCDSYNC_IO_IMPORTS_PRIVATE_H
 
@@ -8,24 +8,25 @@
 
 struct imports {
     struct module_env *env;
-    uint64_t patient_ms; /* until when a start waits; 0: it does not, any more */
+    uint64_t patient_ms; /* Deadline for the initial import, or 0 if startup is not waiting for it. */
     const struct loop_time *time;
     struct import *import;
     struct effects effects;
-    bool is_complete;         /* and the log knows it */
-    char waits[ERR_TEXT_MAX]; /* for etcd, and why; "": it does not */
+    bool is_complete;         /* The completion of the initial import has been logged. */
+    char waits[ERR_TEXT_MAX]; /* Current etcd error, or "". */
 
-    /* of a node of a cluster */
-    uint64_t request; /* event.request of all submitted events */
-    struct list due;  /* of struct due: names that may differ from what is registered */
-    uint64_t look_ms; /* to look at all of them; UINT64_MAX: no need */
-    bool is_leader;   /* and has looked */
-    uint64_t tell_ms; /* before that the log is not told again of a refusal */
+    /* The remaining members are used only in a cluster. */
+    uint64_t request; /* Request ID (event.request) shared by all events that the import submits. */
+    struct list due;  /* Instances to reconcile with the registry (struct pending_import). */
+    uint64_t look_ms; /* Time of the next full reconciliation, or UINT64_MAX if none is needed. */
+    bool is_leader;   /* This node is the leader and has started its first full reconciliation. */
+    uint64_t tell_ms; /* Earliest time to log another rejected request. */
 };
 
-/* imports_cluster.c: the sink of etcdsync/import.h there, and the end of a turn. */
+/* imports_cluster.c. The import_sink callbacks of a cluster node queue the instance for reconciliation. */
 int imports_want(void *arg, const struct import_instance *i, const char *key, struct err *e) MUST_CHECK;
 int imports_take(void *arg, const struct import_instance *i) MUST_CHECK;
+/* Reconcile the queued instances if this node is the leader, return the time of the next run, and free the queue. */
 void imports_lead(struct imports *m);
 uint64_t imports_lead_ms(const struct imports *m);
 void imports_lead_end(struct imports *m);

@@ -11,8 +11,8 @@ struct etcdsync {
     struct module_env *env;
     const struct config_etcd *config;
     struct etcd *etcd;
-    struct imports *imports; /* NULL if not configured */
-    struct exports *exports; /* NULL if not configured */
+    struct imports *imports; /* NULL if no import is configured. */
+    struct exports *exports; /* NULL if no export is configured. */
     uint64_t certificate_expiry_us;
 };
 

@@ -9,7 +9,7 @@
 extern const struct module etcdsync_module;
 extern const struct metric_table import_metrics, export_metrics;
 
-/* `imports` and `exports` may be NULL. */
+/* Emits the import and export metrics. `imports` and `exports` may be NULL. */
 void etcdsync_collect(const struct imports *imports, const struct exports *exports, struct metric_sink *sink);
 
 #endif

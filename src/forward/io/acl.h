@@ -10,7 +10,7 @@ struct acl_outside {
     struct acl allow;
 };
 
-/* This function is inline because it runs for every datagram. */
+/* Returns how to handle an out-of-zone query from `peer`. Inline because it runs for every datagram. */
 static inline enum answer_outside acl_for_outside(const struct acl_outside *o, const struct sockaddr_storage *peer)
 {
     if (!o->is_forwarding)

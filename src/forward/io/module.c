@@ -1,5 +1,6 @@
-/* Servers are gathered from all sections, each once: what is known of how it answers then serves all of them. This
- * server is left out, for it would ask itself; a host whose resolv.conf names nobody else needs its upstreams told. */
+/* Collects the upstreams of all sections without duplicates, so that routes share each upstream's health data. This
+ * server's own addresses are excluded to avoid a loop. If resolv.conf lists no other server, [forward] upstreams must
+ * be set. */
 #include "config.h" /* _GNU_SOURCE */
 
 #include "forward/io/module.h"
@@ -21,8 +22,8 @@ struct gathering {
     const struct forwarding *forwarding;
     const struct sockets *sockets;
     struct forward_options *o;
-    uint32_t servers; /* of the section */
-    uint32_t named;   /* of all, those that are known by the name of a host only */
+    uint32_t servers; /* Bit mask of the upstreams of the current section. */
+    uint32_t named;   /* Bit mask of the upstreams, in all sections, that are configured only by host name. */
 };
 
 /* ── upstreams ── */
@@ -88,7 +89,7 @@ static void add_file(struct gathering *g, const char *path)
         add_server(g, &servers[i], false);
 }
 
-/* Before it is resolved it is nobody. */
+/* Adds the addresses of an upstream that is configured by host name. Adds nothing until the name is resolved. */
 static void add_host(struct gathering *g, const struct config_upstream *u)
 {
     size_t at = 0;
@@ -122,12 +123,12 @@ static void add_upstream(struct gathering *g, const struct config_upstream *u)
         add_server(g, &server, false);
 }
 
-/* `number`: of a section [forward DOMAIN], from 1. */
+/* Adds a section's route. `number` is 0 for [forward], and counts the [forward DOMAIN] sections from 1. */
 static void add_route(struct gathering *g, const struct config_forward *section, uint32_t number)
 {
     struct forward_options *o = g->o;
     char name[DNS_NAME_TEXT_MAX];
-    bool has_host = false; /* that is still to be resolved, perhaps; if it cannot, that is told */
+    bool has_host = false; /* A host name may not be resolved yet; resolution failures are logged elsewhere. */
     if (o->table.n_routes == FORWARD_ROUTES_MAX) {
         log_event(LOG_LEVEL_WARN, "forward_limit_exceeded", "reason",
                   "too many [forward DOMAIN] sections; only the first 63 are used", NULL);
@@ -157,8 +158,8 @@ static bool has_only_hosts(const struct config_forward *section)
     return i == section->n_upstreams;
 }
 
-/* Whom to ask for the names of hosts: upstreams, but for the root none that is itself known by its name, which could
- * not be found again after it has moved. Where there are no others, whom the system would ask. */
+/* Selects the upstreams that resolve host names. The default route omits upstreams configured by name, which could not
+ * be found again after an address change. If there are no others, it uses the servers in /etc/resolv.conf. */
 static void choose_for_names(const struct gathering *all, const struct config_forward *root,
                              struct forward_options *out)
 {
@@ -178,7 +179,7 @@ static void choose_for_names(const struct gathering *all, const struct config_fo
     out->table.routes[0].servers = g.servers;
 }
 
-/* ── who may ask ── */
+/* ── access lists ── */
 
 struct visit {
     networks_add *add;
@@ -198,7 +199,7 @@ void forwarding_networks(const struct config_clients *c, networks_add *add, void
     static const struct config_network loopback_v6 = {.is_v6 = true, .prefix_len = 128, .address = {[15] = 1}};
     struct visit v = {.add = add, .list = list};
     bool is_well = true;
-    if (c->has_local) /* they ask most */
+    if (c->has_local) /* Local networks go first, because they send the most queries. */
         is_well = add(list, &loopback) && add(list, &loopback_v6) && host_networks(on_network, &v) == 0;
     for (size_t i = 0; i < c->n; i++)
         is_well = add(list, &c->networks[i]) && is_well;
@@ -257,10 +258,10 @@ static void update_workers(struct forwarding *f)
     f->env->emit(f->env, MODULE_UPSTREAMS_CHANGED);
 }
 
-/* ── files and names that change ── */
+/* ── watching files and host names ── */
 
-/* Looks by itself: inotify does not tell of a file that a link leads to, which resolv.conf often is, and may not be
- * there yet when this host starts. */
+/* Polls the files and the host's networks for changes. inotify is unsuitable, because resolv.conf is often a symbolic
+ * link, and its target may not exist yet at boot. */
 static void on_poll(struct ev_loop *loop, struct ev_timer *timer, int events)
 {
     struct forwarding *f = timer->data;
@@ -337,7 +338,7 @@ static void reloaded(void *self, const void *files)
     for (size_t i = 0; i < c->n_domains; i++)
         watch_section(f, &c->domains[i]);
     if (has_only_hosts(c))
-        watch_file(f, SYSTEM_FILE); /* the resolver falls back to it */
+        watch_file(f, SYSTEM_FILE); /* The host name resolver falls back to this file. */
     f->networks = host_networks_digest();
     ev_timer_again(f->env->loop, &f->poll);
     update_options(f);

@@ -14,44 +14,44 @@
 struct forwarding_host {
     struct host_follower follower;
     struct forwarding *owner;
-    const char *name; /* of the configuration */
+    const char *name; /* Host name of the upstream, borrowed from the configuration. */
 };
 
 struct forwarding_file {
-    const char *path; /* of the configuration */
+    const char *path; /* Borrowed from the configuration. */
     uint64_t digest;
 };
 
 struct forwarding {
-    struct forward_options options; /* for the workers */
-    struct acl_outside outside;     /* for the workers */
+    struct forward_options options; /* Forwarding options for the workers. */
+    struct acl_outside outside;     /* Access list for the workers. */
     const struct forward **workers; /* The name server adds the forwarder of each worker, up to env->n_workers. */
     unsigned n_workers;
 
-    /* Private. */
+    /* The remaining members are private to the module. */
     struct module_env *env;
     struct ev_timer poll, monitor;
-    uint64_t loop_token;   /* forward_options.mark */
-    uint32_t failed_polls; /* consecutive polls in which all default upstreams were failing */
-    bool is_failing;       /* as last logged */
+    uint64_t loop_token;   /* Identifies this process in forwarding loop probes. */
+    uint32_t failed_polls; /* Consecutive polls in which all default upstreams were failing. */
+    bool is_failing;       /* The failure of all default upstreams has been logged. */
     struct forwarding_file files[FORWARDING_FILES];
     size_t n_files;
-    uint64_t networks; /* their digest */
+    uint64_t networks; /* Digest of the host's networks, to detect changes. */
     struct forwarding_host hosts[FORWARD_SERVERS_MAX];
     size_t n_hosts;
 };
 
 extern const struct module forward_module;
 
-/* Whom `c` names, with the networks that this host has now. */
+/* Builds the access list `a` from `c`, expanding `local` to the host's current networks. */
 void forwarding_clients(const struct config_clients *c, struct acl *a);
-/* The same with any other list; `add` says false when it is full. */
+/* Like forwarding_clients, but passes each network to `add`, which returns false if `list` is full. */
 typedef bool networks_add(void *list, const struct config_network *network);
 void forwarding_networks(const struct config_clients *c, networks_add *add, void *list);
 /* Gives env->resolver its upstreams before the module has started. */
 void forwarding_configure_resolver(struct module_env *env);
 
-/* monitor.c */
+/* monitor.c: start the timer that logs upstream failures, and emit the forwarding metrics. */
 void forwarding_start_monitor(struct forwarding *f);
 void forwarding_collect(const void *self, const struct module_env *env, struct metric_sink *sink);
 

@@ -11,9 +11,9 @@
 #include "forward/options.h"
 
 #define POLL_S     1.0
-#define POLLS      3 /* that find all upstreams failing before it is told */
-#define ERRORS_MIN 5 /* some names are errors for everybody */
-#define SILENT_MIN 2 /* one query may be lost */
+#define POLLS      3 /* Consecutive polls with all upstreams failing before a warning is logged. */
+#define ERRORS_MIN 5 /* Consecutive errors that mark an upstream as failing. Some names fail on any server. */
+#define SILENT_MIN 2 /* Consecutive timeouts that mark an upstream as failing. One may be packet loss. */
 
 static struct forward_health health(const struct forwarding *f, size_t server)
 {
@@ -71,7 +71,7 @@ void forwarding_collect(const void *self, const struct module_env *env, struct m
     buf_fini(&files);
 }
 
-/* ── the log ── */
+/* ── logging ── */
 
 static void log_failing(const struct forwarding *f, uint32_t servers)
 {
@@ -88,7 +88,7 @@ static void log_failing(const struct forwarding *f, uint32_t servers)
     buf_fini(&why);
 }
 
-/* As all workers have found it together: 1: it is well; -1: it is not; 0: nobody knows. */
+/* Combines all workers' observations of an upstream. Returns 1 if it is healthy, -1 if failing, and 0 if unknown. */
 static int judge(const struct forwarding *f, size_t server)
 {
     uint64_t errors = 0, silent = 0;
@@ -104,7 +104,7 @@ static int judge(const struct forwarding *f, size_t server)
     return is_healthy ? 1 : errors >= ERRORS_MIN || silent >= SILENT_MIN ? -1 : 0;
 }
 
-/* Told once, and again when one of them answers. */
+/* Logs once when all default upstreams are failing, and once when one of them recovers. */
 static void on_poll(struct ev_loop *loop, struct ev_timer *timer, int events)
 {
     struct forwarding *f = timer->data;

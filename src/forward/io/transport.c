@@ -1,13 +1,12 @@
-/* Carries out what forward/forward decides. A path is a socket that is connected to its upstream: the kernel drops what
- * comes from other addresses, and tells when nobody listens there. Its port is the kernel's random choice.
+/* Performs the I/O that forward/forward.h requests. Each socket is connected to its upstream, so the kernel drops
+ * packets from other addresses and reports a closed port. The kernel chooses a random source port. A TCP socket carries
+ * a single query: connect, write, read the response, close.
  *
- * Over TCP a path takes one query: connect, write, read the answer, close.
+ * A waiter number is an index into `waiters`, which stores the destination of the response: a TCP client, or a UDP peer
+ * with the socket and local address on which its query arrived.
  *
- * Who waits is known by a number, which is the place of whom to tell in `waiters`: a datagram's peer with the socket
- * and address it came to, or a client with a connection.
- *
- * What can go wrong: no socket, or an upstream that refuses: the step asks another one. An answer that the kernel does
- * not take is dropped: the client asks again. */
+ * If a socket cannot be opened or the upstream refuses the connection, the query moves on to another upstream. A
+ * response that the kernel does not accept is dropped, and the client retries. */
 #include "config.h" /* _GNU_SOURCE */
 
 #include "forward/io/transport.h"
@@ -28,29 +27,29 @@
 #include "net/sockopt.h"
 
 #define RANDOM_WORDS 512
-#define RECEIVE_TURN 32 /* datagrams of one path before others have their turn */
+#define RECEIVE_TURN 32 /* Maximum datagrams read from one socket per callback, so that others do not starve. */
 
-struct upstream_stream { /* of a path over TCP */
+struct upstream_stream { /* Buffers of a TCP connection to an upstream. */
     uint8_t out[2 + FORWARD_QUERY_MAX];
     uint16_t out_at, out_len;
-    uint8_t head[2]; /* the answer's length */
-    size_t in_at;    /* of the length and the answer */
+    uint8_t head[2]; /* Length prefix of the response. */
+    size_t in_at;    /* Bytes received, including the length prefix. */
     uint8_t *in;
 };
 
 struct path {
     struct ev_io io;
     struct forwarder *forwarder;
-    uint32_t serial;                /* another one each time that it is opened */
-    struct upstream_stream *stream; /* NULL: UDP */
+    uint32_t serial;                /* Incremented on close, to detect that the slot was closed or reused. */
+    struct upstream_stream *stream; /* NULL for a UDP socket. */
 };
 
 struct waiter {
-    struct list link;                /* in its client's; a list of its own for a datagram */
-    struct forwarder_client *client; /* NULL: a datagram */
+    struct list link;                /* In client->waiting; unused for UDP. */
+    struct forwarder_client *client; /* The TCP client, or NULL for a UDP query. */
     int fd;
     uint8_t control_len, peer_len;
-    struct sockaddr_in6 peer; /* or sockaddr_in */
+    struct sockaddr_in6 peer; /* May also hold a sockaddr_in. */
     _Alignas(struct cmsghdr) uint8_t control[PKTINFO_CONTROL_MAX];
 };
 
@@ -58,17 +57,17 @@ struct forwarder {
     struct ev_loop *loop;
     struct answer_reader *reader;
     struct ev_timer timer;
-    uint64_t armed_ms; /* UINT64_MAX: it is not */
+    uint64_t armed_ms; /* Deadline of `timer`, or UINT64_MAX if it is stopped. */
     uint64_t key;
     struct forward *step;
     struct waiter *waiters;
     struct path paths[FORWARD_PATHS_MAX];
     uint64_t random[RANDOM_WORDS];
-    size_t n_random; /* words left */
+    size_t n_random; /* Unused words left in `random`. */
     uint8_t packet[DNS_TCP_MAX];
 };
 
-/* The timer for what is due next. */
+/* Arms the timer for the next retry or timeout. */
 static void settle(struct forwarder *f)
 {
     uint64_t next_ms = forward_next_ms(f->step);
@@ -120,7 +119,7 @@ static void on_datagram(struct ev_loop *loop, struct ev_io *io, int events)
     if ((events & EV_ERROR) != 0)
         forward_lost(f->step, path, clock_mono_ms());
     for (int i = 0; i < RECEIVE_TURN && p->serial == serial;
-         i++) { /* an answer may end the path, or begin another one */
+         i++) { /* Stop if handling a response has closed the socket or reused its slot. */
         ssize_t n = recv(io->fd, f->packet, sizeof(f->packet), MSG_DONTWAIT);
         if (n >= 0)
             forward_receive(f->step, path, f->packet, (size_t)n, clock_mono_ms());
@@ -132,7 +131,7 @@ static void on_datagram(struct ev_loop *loop, struct ev_io *io, int events)
     settle(f);
 }
 
-/* Writes the rest of the query. False: the connection has failed. */
+/* Writes the rest of the query. Returns false if the connection has failed. */
 static bool stream_write(struct path *p)
 {
     struct upstream_stream *s = p->stream;
@@ -148,7 +147,7 @@ static bool stream_write(struct path *p)
     return true;
 }
 
-/* Reads the length, then the answer; `*len` is set when it is there. False: the connection has failed. */
+/* Reads the length prefix, then the response, and sets `*len` once it is complete. Returns false on failure. */
 static bool stream_read(struct path *p, size_t *len)
 {
     struct upstream_stream *s = p->stream;
@@ -175,16 +174,16 @@ static void on_stream(struct ev_loop *loop, struct ev_io *io, int events)
     bool is_well = p->stream->out_at < p->stream->out_len ? stream_write(p) : stream_read(p, &len);
     if (len > 0) {
         uint32_t serial = p->serial;
-        memcpy(f->packet, p->stream->in, len); /* the path may end with its answer */
+        memcpy(f->packet, p->stream->in, len); /* forward_receive may close the socket and free its buffer. */
         forward_receive(f->step, path, f->packet, len, clock_mono_ms());
-        is_well = p->serial != serial; /* what was no answer ends it */
+        is_well = p->serial != serial; /* If the socket is still open, the response did not match the query. */
     }
     if (!is_well)
         forward_lost(f->step, path, clock_mono_ms());
     settle(f);
 }
 
-/* ── hooks of the step ── */
+/* ── forward_callbacks ── */
 
 static bool on_open(void *arg, uint32_t path, const struct forward_server *to, bool is_tcp)
 {
@@ -204,7 +203,7 @@ static bool on_open(void *arg, uint32_t path, const struct forward_server *to, b
         return false;
     }
     ev_io_init(&p->io, is_tcp ? on_stream : on_datagram, fd, is_tcp ? EV_WRITE : EV_READ);
-    ev_set_priority(&p->io, EV_MINPRI); /* names of ours first */
+    ev_set_priority(&p->io, EV_MINPRI); /* Queries for local names take priority. */
     if (!is_tcp)
         ev_io_start(f->loop, &p->io);
     return true;
@@ -225,12 +224,12 @@ static void on_close(void *arg, uint32_t path)
     }
 }
 
-/* An error of a datagram may be that of an earlier one: all who wait on the path are told, later. */
+/* A UDP send error may stem from an earlier datagram, so it is reported later, as a failure of the whole socket. */
 static void on_send(void *arg, uint32_t path, const uint8_t *query, size_t len)
 {
     struct forwarder *f = arg;
     struct path *p = &f->paths[path];
-    if (p->stream != NULL) { /* it leaves when the connection is there */
+    if (p->stream != NULL) { /* TCP: the query is sent once the connection is established. */
         wire_put16(p->stream->out, (uint16_t)len);
         memcpy(p->stream->out + 2, query, len);
         p->stream->out_len = (uint16_t)(2 + len);
@@ -273,7 +272,7 @@ static uint64_t on_draw(void *arg)
     struct forwarder *f = arg;
     if (f->n_random == 0) {
         size_t at = 0;
-        while (at < sizeof(f->random)) { /* blocks only while a machine starts and has none yet */
+        while (at < sizeof(f->random)) { /* getrandom blocks only at boot, until the kernel has entropy. */
             ssize_t n = getrandom((uint8_t *)f->random + at, sizeof(f->random) - at, 0);
             must(n >= 0 || errno == EINTR);
             at += n > 0 ? (size_t)n : 0;
@@ -283,10 +282,10 @@ static uint64_t on_draw(void *arg)
     return f->random[--f->n_random];
 }
 
-/* ── questions ── */
+/* ── client queries ── */
 
-/* The whole address, also of IPv6: all hosts of a network are in the same /64, and one that is mad must not cost the
- * others their places. */
+/* Hashes the full address, even for IPv6. All hosts of a network share a /64, and one misbehaving host must not use up
+ * the quota of the others. */
 static uint64_t client_hash(const struct forwarder *f, const uint8_t *address, bool is_v6)
 {
     return hash_bytes(address, is_v6 ? 16 : 4, f->key);
@@ -348,7 +347,7 @@ void forwarder_client_leave(struct forwarder *f, struct forwarder_client *c)
     }
 }
 
-/* ── life ── */
+/* ── lifecycle ── */
 
 int forwarder_new(struct ev_loop *loop, struct answer_reader *reader, uint32_t outstanding, uint64_t key,
                   struct forwarder **out)

@@ -1,5 +1,5 @@
-/* The sockets of forward/forward.h, on the loop of one worker: questions outside the domains go out, answers come back
- * to who asked. */
+/* Socket I/O for forward/forward.h on one worker's event loop: sends queries to the upstreams and responses to the
+ * clients. Call these functions on that worker's thread unless noted otherwise. */
 #ifndef FORWARD_IO_TRANSPORT_H
 #define FORWARD_IO_TRANSPORT_H
 
@@ -12,30 +12,32 @@
 
 struct forwarder;
 
-/* Somebody with a connection, who waits for any number of answers; embedded in what is theirs. */
+/* Forwarding state of a TCP client, which may have many pending queries. Embed it in the connection's struct. */
 struct forwarder_client {
     struct list waiting;
-    uint64_t address; /* a keyed hash of it */
-    /* Gets one answer, which is its to write to until it returns; it may not ask from here. */
+    uint64_t address; /* Keyed hash of the client's address. */
+    /* Delivers one response. The callback may modify `packet` until it returns, but must not submit a query. */
     void (*answer)(struct forwarder_client *c, uint8_t *packet, size_t len);
 };
 
-/* `outstanding` questions at most. `key`: for hashing addresses. `reader`: of the loop's thread. ERR_NOMEM. */
+/* Creates a forwarder for up to `outstanding` waiting queries. `key` seeds the client address hash, and `reader` must
+ * belong to the loop's thread. Returns 0 or ERR_NOMEM. */
 int forwarder_new(struct ev_loop *loop, struct answer_reader *reader, uint32_t outstanding, uint64_t key,
                   struct forwarder **out) MUST_CHECK;
-void forwarder_free(struct forwarder *f); /* NULL is allowed; no client may wait */
+void forwarder_free(struct forwarder *f); /* No TCP client may still be waiting. Accepts NULL. */
+/* Applies new options; see forward_configure. */
 void forwarder_configure(struct forwarder *f, const struct forward_options *o);
 
-/* `item` came back from answer_batch with `outside`. An answer that is there at once is in it then; any other one
- * leaves by `fd`, which must live as long as the forwarder, to the peer of `h` and from where its control data says. */
+/* Forwards a UDP query that answer_batch has marked for forwarding. An immediate response is left in `item`. A later
+ * one is sent on `fd`, which must outlive the forwarder, using the peer address and control data of `h`. */
 void forwarder_ask(struct forwarder *f, int fd, const struct msghdr *h, struct answer_item *item, uint64_t now_ms);
-/* The same for a client with a connection. */
+/* Like forwarder_submit_udp, but a later response goes to the callback of `c`, which must be initialised. */
 void forwarder_ask_for(struct forwarder *f, struct forwarder_client *c, struct answer_item *item, uint64_t now_ms);
 void forwarder_client_init(struct forwarder *f, struct forwarder_client *c, const uint8_t *address, bool is_v6);
-/* It waits for nothing any more. */
+/* Cancels all pending queries of the client. */
 void forwarder_client_leave(struct forwarder *f, struct forwarder_client *c);
 
-/* Any thread. */
+/* Returns the forwarding state, for reading its counters and upstream health. Safe to call from any thread. */
 const struct forward *forwarder_step(const struct forwarder *f);
 
 #endif

@@ -1,7 +1,7 @@
-/* Lookups of names that nobody waits for any more. getaddrinfo cannot be stopped: when a probe ends, by its timeout,
- * its thread goes on until the resolver gives up. While name servers are silent there would be ten of them for each
- * check, and soon no thread or descriptor for anybody. So probes remember when the last ones must have ended, and none
- * that needs a name begins while that are too many. */
+/* Limits the host name lookups that timed-out probes leave behind. getaddrinfo cannot be cancelled, so its thread runs
+ * until the resolver gives up. With unresponsive name servers, each check would accumulate ten such threads, and the
+ * process would run out of threads or file descriptors. No probe that needs a lookup starts while the limit is
+ * reached. */
 #ifndef HEALTH_IO_LOOKUPS_H
 #define HEALTH_IO_LOOKUPS_H
 
@@ -9,13 +9,14 @@
 #include <stdint.h>
 
 #define LOOKUPS_LEFT_MAX 256
-#define LOOKUP_MS        30000 /* the resolver's patience: by default two servers are asked twice, 5 s each time */
+#define LOOKUP_MS        30000 /* assumed lookup duration; by default libc tries two servers twice, 5 s each */
 
-struct lookups {                       /* zeroed at first */
-    uint64_t end_ms[LOOKUPS_LEFT_MAX]; /* of the last ones, a ring */
+struct lookups {                       /* must be zero-initialised */
+    uint64_t end_ms[LOOKUPS_LEFT_MAX]; /* ring of the estimated end times of abandoned lookups */
     unsigned next;
 };
 
+/* Records that a probe timed out while its lookup was still running. */
 static inline void lookups_leave(struct lookups *l, uint64_t now_ms)
 {
     l->end_ms[l->next] = now_ms + LOOKUP_MS;
@@ -24,7 +25,7 @@ static inline void lookups_leave(struct lookups *l, uint64_t now_ms)
 
 static inline bool lookups_are_too_many(const struct lookups *l, uint64_t now_ms)
 {
-    return l->end_ms[l->next] > now_ms; /* the oldest */
+    return l->end_ms[l->next] > now_ms; /* `next` indexes the oldest entry */
 }
 
 #endif

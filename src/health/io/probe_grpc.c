@@ -1,11 +1,11 @@
-/* grpc.health.v1: asks a server how one of its services is.
+/* Client for grpc.health.v1.
  *
- * The happy path: a connection of its own for each probe, one call, SERVING. Connections are not kept: a server that
- * takes no new ones is not healthy, and an idle one could only be known to live by pings, for which servers hang up.
+ * Each probe opens a new connection and makes one call. Connections are not reused: a server that accepts no new
+ * connections is unhealthy, and verifying an idle connection takes pings, which servers answer by disconnecting.
  *
- * What can go wrong: every answer but SERVING is critical, with words for it; so is a server that knows no such
- * service, or nothing of the protocol. What this host lacks (descriptors, ports, memory, a readable ca_file) is
- * CHECK_NONE: it says nothing about the instance. */
+ * Every response other than SERVING is critical, including an unknown service or an unimplemented protocol. A local
+ * failure (no file descriptors, ports or memory, or an unreadable ca_file) yields CHECK_NONE, which does not affect the
+ * instance's health. */
 #include "health/io/probe_grpc.h"
 
 #include <arpa/inet.h>
@@ -21,7 +21,7 @@
 #include "proto/health.pb-c.h"
 
 #define ANSWER_MAX 4096
-#define LATER_MS   1000 /* the probe's own timeout comes first */
+#define LATER_MS   1000 /* added to gRPC timeouts so that the probe's own timer fires first */
 #define PATH       "/grpc.health.v1.Health/Check"
 
 enum { SERVING = 1, NOT_SERVING = 2, SERVICE_UNKNOWN = 3 };
@@ -29,7 +29,7 @@ enum { SERVING = 1, NOT_SERVING = 2, SERVICE_UNKNOWN = 3 };
 struct probe_grpc {
     struct ev_loop *loop;
     char *ca_file;
-    /* by is_insecure; NULL until the first probe that needs it: to read all trusted certificates takes 10 ms */
+    /* TLS contexts, indexed by is_insecure. Created on first use, because loading the trust store takes 10 ms. */
     struct tls *tls[2];
     struct list running;
     struct lookups *lookups;
@@ -43,7 +43,7 @@ struct probe {
     uint64_t id;
     const struct check_spec *spec;
     struct grpc *grpc;
-    ev_timer timeout; /* of all of it */
+    ev_timer timeout; /* covers the whole probe: lookup, connect and call */
     size_t len;
     uint8_t request[CHECK_PATH_MAX + 8];
 };
@@ -74,7 +74,7 @@ static void on_timeout(struct ev_loop *loop, ev_timer *timer, int events)
     finish(p, CHECK_CRITICAL, text);
 }
 
-/* ── the call ── */
+/* ── health check call ── */
 
 static int status_of(const struct grpc_end *end)
 {
@@ -109,7 +109,7 @@ static void on_ended(void *arg, const struct grpc_end *end)
 static void on_opened(void *arg)
 {
     struct probe *p = arg;
-    if (!grpc_is_ready(p->grpc)) { /* its greeting was also its goodbye */
+    if (!grpc_is_ready(p->grpc)) { /* the server announced its shutdown during the handshake */
         finish(p, CHECK_CRITICAL, "the gRPC server is shutting down");
         return;
     }
@@ -124,7 +124,7 @@ static void on_closed(void *arg, int code, const char *why)
     finish(arg, code == ERR_LIMIT ? CHECK_NONE : CHECK_CRITICAL, why);
 }
 
-/* ── the connection ── */
+/* ── connection setup ── */
 
 static int trust(struct probe_grpc *g, const struct check_spec *spec, struct tls **out, struct err *e)
 {
@@ -173,7 +173,7 @@ int probe_grpc_start(struct probe_grpc *g, const struct probe_job *job, struct e
     p->spec = job->spec;
     ev_timer_init(&p->timeout, on_timeout, job->spec->timeout_ms / 1e3, 0.);
     p->timeout.data = p;
-    ev_now_update(g->loop); /* relative to now, not to the beginning of a long turn */
+    ev_now_update(g->loop); /* libev's cached time may be stale in a long event loop iteration */
     ev_timer_start(g->loop, &p->timeout);
     list_push(&g->running, &p->link);
     int rc = open_probe(g, job, p, e);
@@ -182,7 +182,7 @@ int probe_grpc_start(struct probe_grpc *g, const struct probe_job *job, struct e
     return rc;
 }
 
-/* ── life ── */
+/* ── lifecycle ── */
 
 int probe_grpc_new(const struct prober_options *o, struct probe_grpc **out)
 {

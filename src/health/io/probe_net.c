@@ -1,16 +1,15 @@
-/* http, https and tcp probes.
+/* HTTP, HTTPS and TCP probes.
  *
- * Why through libcurl: it resolves, connects, speaks TLS and keeps connections, all without blocking. A tcp probe is a
- * transfer that ends when it is connected (CONNECT_ONLY), so that both kinds have one path.
+ * libcurl provides non-blocking name resolution, TLS and connection reuse. A TCP probe is a CONNECT_ONLY transfer, so
+ * all types share one code path and one pool of handles.
  *
- * The happy path: a handle from the pool (or a new one) is set up and added to the loop; the body is read and dropped,
- * so that the connection can be kept for the next probe; the status decides.
+ * The HTTP status determines the result. The body is read and discarded so that the connection can be reused; reading
+ * stops at BODY_MAX. The body never appears in the check output, because a client that may register a check could
+ * otherwise read pages that only this host can reach.
  *
- * What can go wrong: everything that can be wrong with the other side is a critical result with a text that names it.
- * What is wrong on this side (no descriptors, no ports, no memory) is CHECK_NONE: it must not take healthy instances
- * out of service. A kept connection that turns out to be dead says nothing either: libcurl asks again on a new one. A
- * body without end is cut at BODY_MAX, and the status it came with decides. The body is never shown: whoever may
- * register a check could otherwise read pages that only this host can reach. */
+ * A failure of the target is critical. A local failure (no file descriptors, ports or memory) yields CHECK_NONE,
+ * because it must not take healthy instances out of service. If a reused connection is dead, libcurl retries on a new
+ * one. */
 #include "config.h" /* _GNU_SOURCE */
 #include "health/io/probe_net.h"
 
@@ -28,29 +27,29 @@
 #include "net/curl_loop.h"
 
 #define BODY_MAX       (64 * 1024)
-#define SHARDS         64    /* curl loops, by target: see shard_of */
-#define RICH_SHARDS    8     /* of them, those for https and for names */
-#define SHARD_KEPT_MIN 8     /* idle connections that each keeps at least */
-#define POOL_MAX       128   /* idle handles kept */
-#define CA_KEPT_S      3600L /* then the file of trusted certificates is read again */
-#define NAMES_KEPT_S   60L   /* then a name is resolved again */
+#define SHARDS         64    /* targets are spread over this many libcurl multi handles; see shard_of */
+#define RICH_SHARDS    8     /* shards reserved for HTTPS checks and checks that name a host */
+#define SHARD_KEPT_MIN 8     /* minimum capacity of each shard's idle connection cache */
+#define POOL_MAX       128   /* maximum number of idle libcurl handles kept for reuse */
+#define CA_KEPT_S      3600L /* how long libcurl caches the CA certificates */
+#define NAMES_KEPT_S   60L   /* how long libcurl caches a resolved host name */
 #define URL_MAX        (CHECK_HOST_MAX + CHECK_PATH_MAX + 32)
 
 struct probe_transfer {
     struct list link; /* in net->running or net->idle */
     CURL *easy;
-    struct curl_slist *address; /* that it connects to, if not the one of its URL */
-    struct curl_loop *loop;     /* that it runs in */
+    struct curl_slist *address; /* CURLOPT_CONNECT_TO override for the URL's host, or NULL */
+    struct curl_loop *loop;     /* the shard that runs this transfer */
     uint64_t probe;
     const struct check_spec *spec;
     size_t body_len;
-    int open_errno;            /* no socket could be had; curl does not tell */
-    char why[CURL_ERROR_SIZE]; /* libcurl's own words about a failure */
+    int open_errno;            /* errno of a failed socket() call, which libcurl does not report */
+    char why[CURL_ERROR_SIZE]; /* libcurl's error message */
 };
 
 struct probe_net {
     struct ev_loop *loop;
-    struct curl_loop *shards[SHARDS]; /* NULL until a probe comes there */
+    struct curl_loop *shards[SHARDS]; /* each shard is created on first use */
     size_t max_kept;
     uint64_t seed;
     char *ca_file;
@@ -63,13 +62,13 @@ struct probe_net {
 
 /* ── results ── */
 
-/* Errors of this host, not of the one that is probed. */
+/* Returns true if the probe failed because this host, not the target, ran out of resources. */
 static bool is_ours(CURLcode code, long os_errno)
 {
     if (code == CURLE_OUT_OF_MEMORY || code == CURLE_FAILED_INIT)
         return true;
     bool is_short = os_errno == EMFILE || os_errno == ENFILE || os_errno == ENOMEM || os_errno == ENOBUFS ||
-                    os_errno == EADDRNOTAVAIL; /* no free port */
+                    os_errno == EADDRNOTAVAIL; /* out of ephemeral ports */
     return is_short && code == CURLE_COULDNT_CONNECT;
 }
 
@@ -158,7 +157,7 @@ static size_t drop_body(char *data, size_t size, size_t len, void *arg)
 {
     struct probe_transfer *t = arg;
     t->body_len += size * len;
-    return t->body_len > BODY_MAX ? 0 : size * len; /* 0 ends the transfer */
+    return t->body_len > BODY_MAX ? 0 : size * len; /* returning 0 aborts the transfer */
 }
 
 static curl_socket_t open_socket(void *arg, curlsocktype purpose, struct curl_sockaddr *at)
@@ -170,7 +169,7 @@ static curl_socket_t open_socket(void *arg, curlsocktype purpose, struct curl_so
     return fd;
 }
 
-/* What is the same for every probe. */
+/* Sets the libcurl options that all probes share. */
 static bool set_common(const struct probe_net *n, struct probe_transfer *t)
 {
     CURL *e = t->easy;
@@ -181,16 +180,16 @@ static bool set_common(const struct probe_net *n, struct probe_transfer *t)
                   curl_easy_setopt(e, CURLOPT_OPENSOCKETFUNCTION, open_socket) == CURLE_OK &&
                   curl_easy_setopt(e, CURLOPT_OPENSOCKETDATA, t) == CURLE_OK &&
                   curl_easy_setopt(e, CURLOPT_NOSIGNAL, 1L) == CURLE_OK &&
-                  /* Without it the end of a transfer waits for its resolver thread. */
+                  /* Otherwise ending a transfer blocks until its resolver thread exits. */
                   curl_easy_setopt(e, CURLOPT_QUICK_EXIT, 1L) == CURLE_OK &&
                   curl_easy_setopt(e, CURLOPT_PROTOCOLS_STR, "http,https") == CURLE_OK &&
                   curl_easy_setopt(e, CURLOPT_HTTP_VERSION, CURL_HTTP_VERSION_1_1) == CURLE_OK &&
                   curl_easy_setopt(e, CURLOPT_PATH_AS_IS, 1L) == CURLE_OK &&
-                  /* An empty proxy also keeps out the one of the environment. */
+                  /* An empty proxy overrides the proxy environment variables. */
                   curl_easy_setopt(e, CURLOPT_PROXY, "") == CURLE_OK &&
                   curl_easy_setopt(e, CURLOPT_USERAGENT, PACKAGE_NAME "/" PACKAGE_VERSION) == CURLE_OK &&
-                  /* With a CAPATH libcurl reads all certificates again for each connection: 14 ms of this thread. A
-                   * file is kept. */
+                  /* With CAPATH, libcurl reloads all certificates for each connection, which blocks for 14 ms. A CA
+                   * file is cached. */
                   curl_easy_setopt(e, CURLOPT_CAPATH, NULL) == CURLE_OK &&
                   curl_easy_setopt(e, CURLOPT_CA_CACHE_TIMEOUT, CA_KEPT_S) == CURLE_OK;
     if (is_set && n->ca_file != NULL)
@@ -218,7 +217,7 @@ static struct probe_transfer *transfer_get(struct probe_net *n)
     return t;
 }
 
-/* As a URL has it: what the check names; or the instance, by the name of its host or by IPv4 if it has one. */
+/* Formats the URL's host: the host in the check, or else the instance's host name or address (IPv4 preferred). */
 static void host_of(const struct probe_job *job, char *out, size_t cap)
 {
     char address[ADDRESS_TEXT_MAX];
@@ -226,7 +225,7 @@ static void host_of(const struct probe_job *job, char *out, size_t cap)
     snprintf(out, cap, strchr(host, ':') != NULL ? "[%s]" : "%s", host);
 }
 
-/* The instance's host is asked for by its name, but connected to where it is served. */
+/* For an instance registered by host name, connects to the address that DNS serves. The URL keeps the name. */
 static bool set_address(struct probe_transfer *t, const struct probe_job *job)
 {
     char address[ADDRESS_TEXT_MAX], text[ADDRESS_TEXT_MAX + 8];
@@ -242,17 +241,19 @@ static bool set_address(struct probe_transfer *t, const struct probe_job *job)
     return curl_easy_setopt(t->easy, CURLOPT_CONNECT_TO, t->address) == CURLE_OK;
 }
 
-/* libcurl 7.88 looks at every connection it keeps once a second, again for each that died, and for each transfer at
- * every address it remembers. With ten thousand targets in one place a probe costs a millisecond, and their common
- * death minutes. So the targets are spread over many small places, which remember no addresses. What must be
- * remembered, trusted certificates and the addresses of names, has few places of its own. ERR_NOMEM. */
+/* Selects the libcurl multi handle (shard) for a target, creating it if needed. Returns 0 or ERR_NOMEM.
+ *
+ * libcurl 7.88 scans all cached connections every second and again for each dead one, and scans its DNS cache for each
+ * transfer. With 10,000 targets in one handle, a probe costs 1 ms and a failure of all targets takes minutes. Targets
+ * are therefore spread over many shards without DNS caching. Those that need cached CA certificates or lookups share a
+ * few separate shards. */
 static int shard_of(struct probe_net *n, const struct probe_job *job, const char *host, unsigned port,
                     struct curl_loop **out)
 {
     uint64_t hash = hash_bytes(host, strlen(host), n->seed + port);
     bool is_rich = job->spec->type == CHECK_HTTPS || job->spec->host[0] != '\0';
     struct curl_loop **at = &n->shards[is_rich ? hash % RICH_SHARDS : RICH_SHARDS + hash % (SHARDS - RICH_SHARDS)];
-    long kept = (long)(n->max_kept / (SHARDS - RICH_SHARDS) * 5 / 4); /* they do not spread quite evenly */
+    long kept = (long)(n->max_kept / (SHARDS - RICH_SHARDS) * 5 / 4); /* 25 % extra for uneven hashing */
     int rc = *at == NULL ? curl_loop_new(n->loop, kept > SHARD_KEPT_MIN ? kept : SHARD_KEPT_MIN, on_done, n, at) : 0;
     *out = *at;
     return rc;
@@ -296,7 +297,7 @@ int probe_net_start(struct probe_net *n, const struct probe_job *job, struct err
     return 0;
 }
 
-/* ── life ── */
+/* ── lifecycle ── */
 
 int probe_net_new(const struct prober_options *o, struct probe_net **out)
 {

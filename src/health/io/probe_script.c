@@ -1,5 +1,4 @@
-/* Runs the scripts of checks: what the instance says of itself becomes the environment, and the end of the program a
- * result. */
+/* Runs check scripts with the instance's attributes in the environment, and maps the exit status to a check result. */
 #include "health/io/probe_script.h"
 
 #include <arpa/inet.h>
@@ -33,7 +32,7 @@ static void on_end(void *arg, uint64_t number, const struct program_result *end)
     r->done(r->arg, number, status_of(end->status), program_describe(end, output, sizeof(output)));
 }
 
-/* The configuration says how long a script may take; a check may ask for less. */
+/* A check may shorten the script's configured timeout, but not extend it. */
 static uint32_t timeout_of(const struct program *s, const struct check_spec *spec)
 {
     bool is_less = spec->timeout_ms != 0 && spec->timeout_ms < s->timeout_ms;

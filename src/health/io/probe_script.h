@@ -1,4 +1,4 @@
-/* Checks by scripts: a program per probe (sys/exec.h). Exit 0 is passing, 1 warning, everything else critical. */
+/* Script checks. Each probe runs a program: exit status 0 is passing, 1 is warning, and any other is critical. */
 #ifndef HEALTH_IO_PROBE_SCRIPT_H
 #define HEALTH_IO_PROBE_SCRIPT_H
 
@@ -7,11 +7,11 @@
 
 struct script_runner;
 
-/* ERR_NOMEM. */
+/* Creates a runner that reports each probe's result to `done`. Returns 0 or ERR_NOMEM. */
 int script_runner_new(struct ev_loop *loop, probe_done_fn *done, void *arg, struct script_runner **out) MUST_CHECK;
-/* Kills what runs. NULL is allowed. */
+/* Kills running scripts. Accepts NULL. */
 void script_runner_free(struct script_runner *r);
-/* As prober_start, for CHECK_SCRIPT. `s` is needed during the call only. ERR_NOMEM, ERR_IO. */
+/* Implements prober_start for CHECK_SCRIPT. Does not retain `s`. Returns 0, ERR_NOMEM or ERR_IO. */
 int script_start(struct script_runner *r, const struct program *s, const struct probe_job *job,
                  struct err *e) MUST_CHECK;
 

@@ -1,9 +1,7 @@
-/* Hands each probe to the part that can make it.
+/* Dispatches each probe to the implementation for its check type.
  *
- * The happy path is a switch over the type. A check that names a script which is not configured (any more) is critical
- * with a text that says so; since results come from the loop only, it waits in `answers` for a timer of 0 s.
- *
- * What can go wrong: nothing of its own; the parts say. */
+ * A check that names an unconfigured script is critical. Results must be delivered asynchronously, so this result is
+ * queued and reported from a zero-delay timer. */
 #include "health/io/prober.h"
 
 #include <arpa/inet.h>
@@ -22,7 +20,7 @@
 #include "health/io/probe_script.h"
 #include "sys/exec_table.h"
 
-struct answer { /* known at once, given from the loop */
+struct answer { /* a result that is known immediately but must be reported asynchronously */
     struct list link;
     uint64_t probe;
     char output[CHECK_SCRIPT_NAME_MAX + 64];

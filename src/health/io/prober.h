@@ -1,12 +1,12 @@
-/* Carries out probes: http, https and tcp through libcurl, grpc over connections of our own, scripts as child
+/* Executes probes: HTTP, HTTPS and TCP through libcurl, gRPC through the built-in client, and scripts as child
  * processes.
  *
  *     health_due ──► prober_start ──► probe_net ──► curl_loop ─┐
  *                          ├────────► probe_grpc ──► grpc ─────┼──► prober_options.done ──► health_done
  *                          └────────► script ──► fork, exec ───┘
  *
- * Everything happens on the thread of its loop. Results come from the loop, never from within prober_start. The loop
- * must not be libev's default loop: that one reaps every child of the process, also the scripts. */
+ * Use only on the event loop's thread. Results are always delivered asynchronously, never from within prober_start. Do
+ * not use libev's default loop, which reaps all child processes, including the scripts. */
 #ifndef HEALTH_IO_PROBER_H
 #define HEALTH_IO_PROBER_H
 
@@ -21,33 +21,33 @@
 struct lookups;
 struct prober;
 
-/* Each probe that was started ends with one call. `output` is for people, one line, printable, never NULL, valid during
- * the call. CHECK_NONE: the probe could not be made for a reason of this host (memory, descriptors, processes), which
- * says nothing about the instance. Probes may be started from within. */
+/* Called once for each started probe; may start other probes. `output` is one printable line, never NULL, and valid
+ * during the call. CHECK_NONE means that this host lacked memory, file descriptors or processes, so the instance's
+ * health is unknown. */
 typedef void probe_done_fn(void *arg, uint64_t probe, enum check_status status, const char *output);
 
 struct prober_options {
     struct ev_loop *loop;
-    /* PEM; who may sign the certificates of https and grpcs checks. NULL: whom the system trusts */
+    /* PEM file of CA certificates for https and grpcs checks, or NULL for the system's trust store. */
     const char *ca_file;
-    const struct config_script *scripts; /* copied */
+    const struct config_script *scripts; /* the [script NAME] sections; the prober copies them */
     size_t n_scripts;
-    size_t max_kept; /* connections to http targets that are kept for the next probe, about; 0: a few */
-    uint64_t seed;   /* random: nobody outside can choose targets that crowd in one place */
+    size_t max_kept; /* approximate limit on idle HTTP connections; 0 selects a small minimum */
+    uint64_t seed;   /* random hash seed, so that clients cannot force their targets into one shard */
     probe_done_fn *done;
     void *arg;
-    struct lookups *lookups; /* of the prober: set by prober_new for its parts */
+    struct lookups *lookups; /* internal: prober_new sets it for probe_net and probe_grpc */
 };
 
-/* ERR_NOMEM; ERR_BADARG: ca_file cannot be read, or as prober_set_scripts. */
+/* Returns 0, ERR_NOMEM, or ERR_BADARG if ca_file is unreadable or prober_set_scripts rejects a script. */
 int prober_new(const struct prober_options *o, struct prober **out, struct err *e) MUST_CHECK;
-/* Cancels transfers, kills scripts with all they started; none of their results is given. NULL is allowed. */
+/* Cancels transfers and kills scripts and their children, without calling `done`. Accepts NULL. */
 void prober_free(struct prober *p);
-/* The job's pointers must live until its result. ERR_NOMEM, ERR_IO (no process, no descriptor), ERR_LIMIT (too many
- * names are looked up in vain): not started, no result will come. */
+/* Starts a probe. The job's pointers must stay valid until `done` is called. Returns 0, ERR_NOMEM, ERR_IO (out of
+ * processes or file descriptors) or ERR_LIMIT (too many hung name lookups). After an error, `done` is not called. */
 int prober_start(struct prober *p, const struct probe_job *job, struct err *e) MUST_CHECK;
-/* The [script NAME] sections, replacing the former; scripts that run go on. Nothing is changed on ERR_NOMEM and on
- * ERR_BADARG (the text names the script: an unknown user, or a user that this process cannot become). */
+/* Replaces the [script NAME] sections; running scripts continue. Returns 0, ERR_NOMEM, or ERR_BADARG if a script's user
+ * is unknown or the process cannot switch to that user. On error, nothing changes. */
 int prober_set_scripts(struct prober *p, const struct config_script *scripts, size_t n, struct err *e) MUST_CHECK;
 
 #endif

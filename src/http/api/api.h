@@ -1,4 +1,4 @@
-/* What the handlers of rollcall's own paths share. Private to http/. */
+/* Handlers of the native HTTP API (described in routes.c) and their shared helpers. Private to http/. */
 #ifndef HTTP_API_API_H
 #define HTTP_API_API_H
 
@@ -13,9 +13,10 @@ own_handler own_query;                                            /* query.c */
 own_handler own_targets, own_endpoints;                           /* discovery.c */
 own_handler own_metrics, own_alive, own_ready, own_server;        /* status.c */
 
-/* `states`: how many of its instances are in which state. services.c */
+/* Writes the JSON member "states": the number of instances in each state. `s` may be NULL. */
 void own_states(struct json *j, const struct service *s);
-/* Begins a reply of JSON that nobody may keep, with X-Rollcall-Revision. False: out of memory, return HTTP_REPLIED. */
+/* Starts an uncacheable JSON response with an X-Rollcall-Revision header. Returns false if out of memory; the handler
+ * must then return HTTP_RESPONDED. */
 bool own_begin(struct http_call *call, struct json *j) MUST_CHECK;
 
 #endif

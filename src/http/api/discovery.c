@@ -1,11 +1,11 @@
-/* The registry in the forms in which Prometheus and Envoy ask for targets.
+/* Service discovery endpoints for Prometheus and Envoy.
  *
- * Prometheus (http_sd_configs) gets every instance, whatever its state: that it is down is what it is to find out. The
- * labels are those of `rollcall export --format prometheus`.
+ * Prometheus (http_sd_configs) receives instances in every state, because it must detect outages itself. The labels
+ * match those of `rollcall export --format prometheus`.
  *
- * Envoy asks by POST /v3/discovery:endpoints with the names of its clusters, which are services. It gets the instances
- * in the answers as healthy ones and the others as what they are, and decides by itself. A cluster of nobody is an
- * empty assignment, so that Envoy does not wait for one. While nothing has changed the reply is 304. */
+ * Envoy sends POST /v3/discovery:endpoints with cluster names, which are service names. The response lists each
+ * instance with its health status, and Envoy chooses among them. An unknown service gets an empty assignment, so that
+ * Envoy does not wait for one. The status is 304 if nothing has changed. */
 #include <ctype.h>
 #include <inttypes.h>
 #include <jansson.h>
@@ -18,7 +18,7 @@
 
 /* ── Prometheus ── */
 
-/* With commas around each, so that a relabelling can look for ",v2,". */
+/* Surrounds each tag with commas, so that a relabeling rule can match ",v2,". */
 static void write_tags(struct json *j, const struct description *d)
 {
     struct buf tags;
@@ -31,7 +31,7 @@ static void write_tags(struct json *j, const struct description *d)
     buf_fini(&tags);
 }
 
-/* A label's name has letters, digits and '_'. */
+/* Replaces characters that are invalid in a Prometheus label name with '_'. */
 static void write_meta(struct json *j, const struct meta *m)
 {
     char name[META_PAIR_MAX + 32] = "__meta_rollcall_metadata_";
@@ -58,7 +58,7 @@ static bool has_tag(const struct description *d, const char *tag)
     return false;
 }
 
-/* Those without the port or tag that is asked for are left out. */
+/* Writes one target group. Skips an instance that lacks the requested port or tag. */
 static void write_target(struct http_call *call, struct json *j, struct instance *i)
 {
     const struct description *d = i->desc;
@@ -106,7 +106,7 @@ enum http_outcome own_targets(struct http_call *call)
 
 /* ── Envoy ── */
 
-#define CLUSTERS_MAX  1024 /* of one request */
+#define CLUSTERS_MAX  1024 /* cluster names per request */
 #define ENDPOINT_TYPE "type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment"
 
 static const char *envoy_health(const struct instance *i)
@@ -123,7 +123,7 @@ static void write_endpoint(struct json *j, const struct registry *r, const struc
     json_open(j, "endpoint", '{');
     json_open(j, "address", '{');
     json_open(j, "socket_address", '{');
-    /* Envoy takes no names here. */
+    /* Envoy requires an IP address here, not a host name. */
     json_text(j, "address", description_target(i->desc, registry_addresses(r, i), address));
     json_uint(j, "port_value", i->desc->port);
     json_close(j, '}');
@@ -142,7 +142,8 @@ static int by_priority(const void *a, const void *b)
     return x->order < y->order ? -1 : 1;
 }
 
-/* All that Envoy can connect to. Owned by the caller; NULL: no memory. */
+/* Returns the instances that have a port and an IP address, sorted by priority, or NULL if out of memory. The caller
+ * frees the array. */
 static const struct instance **endpoints_of(const struct service *s, size_t *n)
 {
     const struct instance **all = malloc(s->n_registered * sizeof(struct instance *));
@@ -157,14 +158,14 @@ static const struct instance **endpoints_of(const struct service *s, size_t *n)
     return all;
 }
 
-/* NULL: there is none, or the token may not read it, which is to look the same. */
+/* Returns NULL both for an unknown service and for one that the token may not read, to hide its existence. */
 static const struct service *readable(const struct http_call *call, const char *name)
 {
     const struct service *s = name != NULL ? registry_service(call->server->parts->registry, name) : NULL;
     return s != NULL && http_may(call, RIGHT_READ, s->name) ? s : NULL;
 }
 
-/* Envoy wants priorities without gaps: 0, 1, 2 for what is 0, 10, 500 in SRV records. */
+/* Envoy requires consecutive priorities, so SRV priorities 0, 10 and 500 become 0, 1 and 2. */
 static void write_assignment(struct http_call *call, struct json *j, const char *cluster)
 {
     const struct service *s = readable(call, cluster);
@@ -190,7 +191,7 @@ static void write_assignment(struct http_call *call, struct json *j, const char 
     free(all);
 }
 
-/* Nobody needs a service twice, and a reply that repeats a large one a thousand times would take all memory. */
+/* Duplicates are rejected because repeating a large service a thousand times in a response would exhaust memory. */
 static bool has_twins(const struct http_call *call, const json_t *names)
 {
     const struct service *seen[CLUSTERS_MAX];
@@ -206,7 +207,7 @@ static bool has_twins(const struct http_call *call, const json_t *names)
     return false;
 }
 
-/* The same as long as the same is asked for and nothing of it has changed. */
+/* Computes version_info: a hash of the requested names and of each service's revision and protection mode. */
 static uint64_t version_of(const struct http_call *call, const json_t *names)
 {
     uint64_t version = HASH_C1;

@@ -1,35 +1,34 @@
-/* GET /v1/events: changes as server-sent events (the HTML standard, section 9.2).
+/* GET /v1/events: streams registry changes as server-sent events (HTML standard, section 9.2).
  *
- *     event: reset      forget what you know: a snapshot follows       } at the beginning, and where the
- *     event: present    an instance that is there                      } history does not reach any more
- *     event: live       the state of this revision is complete
- *     event: change     what happened, with the old and the new state; its id is the revision to go on from
- *     event: guard      the guard of a service began or ended, so that others are in the answers; it has no revision
+ *     reset        the client must discard its state, because a snapshot follows
+ *     present      one instance of the snapshot
+ *     live         the client is up to date with this revision
+ *     change       a change with its old and new state; the event ID is the revision to resume from
+ *     protection   a service entered or left protection mode, which changes the served instances; no revision
  *
- * A stream keeps a revision and, during a snapshot, where it stopped; never a queue, so a slow reader costs no memory.
- * At rest it waits for its service, and is woken by nothing else but the time of its next comment, which shows the
- * reader, and whatever stands between, that the connection lives.
+ * A stream stores only a revision and a snapshot cursor, not a queue, so a slow client uses no extra memory. An idle
+ * stream wakes only when its service changes or a keepalive comment is due for the client and any proxies.
  *
- * What can go wrong: the history has lost what comes next. The reader then gets a snapshot and needs to do nothing. */
+ * A snapshot is sent at the start, and again whenever the client's next revision is no longer in the change log. */
 #include <inttypes.h>
 #include <stdlib.h>
 
 #include "http/api/api.h"
 
-#define COMMENT_MS 25000 /* proxies close what is silent for a minute, or half of one */
-#define STEP_MS    1000  /* comments that are due in it are written at once, for the library looks at all who sleep */
-#define SCAN_MAX   4096  /* changes looked at per call: most may be of other services */
-#define NUMBER_LEN 19    /* digits */
+#define COMMENT_MS 25000 /* proxies close connections that are idle for 30 to 60 s */
+#define STEP_MS    1000  /* batches keepalives, because libmicrohttpd scans all suspended connections to resume one */
+#define SCAN_MAX   4096  /* changes examined per call, including those of other services */
+#define NUMBER_LEN 19    /* maximum digits in a numeric parameter */
 
 struct events {
     struct http_stream stream;
     struct http_call *call;
-    uint64_t revision;           /* what happened up to it is written */
-    uint64_t guards;             /* likewise, as server->guards counts */
-    struct registry_cursor walk; /* in_snapshot */
+    uint64_t revision;           /* changes up to this revision have been written */
+    uint64_t guards;             /* sequence number of the next protection mode event to write */
+    struct registry_cursor walk; /* snapshot position; valid while in_snapshot is set */
     bool in_snapshot, owes_live;
     uint32_t comment_ms;
-    char service[SERVICE_NAME_MAX + 1]; /* the only one, folded; "": all */
+    char service[SERVICE_NAME_MAX + 1]; /* normalized name of the watched service, or "" for all */
 };
 
 static void end_snapshot(struct events *v)
@@ -48,7 +47,7 @@ static void free_events(struct http_stream *s)
 
 /* ── events ── */
 
-/* How many there are now, so that nobody has to count. */
+/* Writes absolute instance counts, so that clients need not derive them from the events. */
 static void write_counts(struct json *j, const struct service *s)
 {
     json_uint(j, "registered", s != NULL ? s->n_registered : 0);
@@ -56,7 +55,7 @@ static void write_counts(struct json *j, const struct service *s)
     own_states(j, s);
 }
 
-/* An event of an instance; more members may follow before end_event. */
+/* Starts an instance event. The caller may add JSON members before calling end_event. */
 static struct json begin_event(struct buf *out, const char *type, const char *kind, const struct change *c)
 {
     buf_printf(out, "event: %s\ndata: ", type);
@@ -105,7 +104,7 @@ static void write_guard(struct events *v, const struct http_server *server, stru
     end_event(&j);
 }
 
-/* ── the snapshot ── */
+/* ── snapshot ── */
 
 static void begin_snapshot(struct events *v, const struct http_server *server, struct buf *out)
 {
@@ -135,7 +134,7 @@ static struct instance *next_instance(struct events *v)
     return NULL;
 }
 
-/* False: there is more, but not now. */
+/* Writes snapshot events until the buffer reaches `end` bytes. Returns true when the snapshot is complete. */
 static bool write_snapshot(struct events *v, const struct http_server *server, struct buf *out, size_t end)
 {
     while (v->in_snapshot && out->len < end && !out->failed) {
@@ -149,7 +148,7 @@ static bool write_snapshot(struct events *v, const struct http_server *server, s
     return !v->in_snapshot;
 }
 
-/* ── the stream ── */
+/* ── stream ── */
 
 static enum http_pump pump(struct http_stream *s, const struct http_server *server, bool is_over, struct buf *out,
                            size_t budget)
@@ -171,7 +170,7 @@ static enum http_pump pump(struct http_stream *s, const struct http_server *serv
     for (; v->guards < server->guards.n; v->guards++)
         write_guard(v, server, out, server->guards.services[v->guards % HTTP_GUARDS_KEPT]);
     if (registry_revision(server->parts->registry) > v->revision)
-        v->revision = registry_revision(server->parts->registry); /* changes that are not of an instance */
+        v->revision = registry_revision(server->parts->registry); /* skip revisions that changed no instance */
     if (v->owes_live) {
         buf_printf(out, "id: %" PRIu64 "\n", v->revision);
         write_mark(out, "live", v->revision);
@@ -183,14 +182,14 @@ static enum http_pump pump(struct http_stream *s, const struct http_server *serv
     return HTTP_PUMP_CURRENT;
 }
 
-/* 0 if it is none. */
+/* Returns 0 if `text` is NULL or not a decimal number. */
 static uint64_t read_number(const char *text)
 {
     bool is_number = text != NULL && strlen(text) <= NUMBER_LEN && text[strspn(text, "0123456789")] == '\0';
     return is_number ? strtoull(text, NULL, 10) : 0;
 }
 
-/* The revision to go on from; 0, which is older than any history, if none is given or it is none of ours. */
+/* Returns the revision to resume from, or 0 to force a snapshot if the client sent none or a future one. */
 static uint64_t first_revision(const struct http_call *call)
 {
     const struct core_parts *parts = call->server->parts;
@@ -222,7 +221,7 @@ enum http_outcome own_events(struct http_call *call)
         return http_fail(call, 500, "%s", err_meaning(ERR_NOMEM));
     v->stream = (struct http_stream){.pump = pump, .free = free_events};
     v->call = call;
-    v->comment_ms = COMMENT_MS - rng_below(&call->server->rng, COMMENT_MS / 8); /* thousands that came together part */
+    v->comment_ms = COMMENT_MS - rng_below(&call->server->rng, COMMENT_MS / 8); /* jitter spreads out the streams */
     v->owes_live = true;
     v->stream.wait.topic = service != NULL ? TOPIC_SERVICE : TOPIC_ALL;
     if (service != NULL)

@@ -1,11 +1,11 @@
-/* GET /v1/history: what has failed and what is well again, as EVENTS has it (rollcall-protocol(7)), of services that
- * the token may read. */
+/* GET /v1/history: returns recent alerts and recoveries, like the EVENTS command in rollcall-protocol(7). Omits
+ * services that the token may not read. */
 #include <stdlib.h>
 
 #include "http/api/api.h"
 #include "notify/alert_json.h"
 
-#define SHOWN 100 /* unless ?count says otherwise */
+#define SHOWN 100 /* events returned if the request has no ?count */
 
 static bool is_shown(const struct http_call *call, const char *folded, const struct notice *n)
 {

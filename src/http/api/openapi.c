@@ -1,5 +1,4 @@
-/* GET /v1/openapi.json: the tables of routes as an OpenAPI description. What is not in a row is not said, so it cannot
- * be wrong. */
+/* GET /v1/openapi.json: generates an OpenAPI description solely from the route tables, so it cannot become outdated. */
 #include <stdio.h>
 
 #include "base/json.h"
@@ -80,7 +79,7 @@ static void operation(struct json *j, const char *method, const struct http_rout
     json_close(j, '}');
 }
 
-/* All methods of a path stand together, though they may be of different rows. False: another row was here first. */
+/* Returns true if no earlier route has the same pattern. OpenAPI lists each path once, with all its methods. */
 static bool is_first(const struct http_route *row)
 {
     for (const struct http_route *const *table = http_routes; *table != NULL; table++) {

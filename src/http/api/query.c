@@ -1,12 +1,12 @@
-/* GET /v1/query: what a DNS query is answered here, and why. The answer is made by the very code that answers on port
- * 53, with a reader of this thread's own; the reasons are the registry's.
+/* GET /v1/query: runs a DNS query and explains the response. The control thread runs the same code as the DNS workers,
+ * with its own answer_reader. The explanation comes from the registry.
  *
- *     ask ──► answer ──► text, reasons
- *      ├──► not built yet: the next turn builds it, and the question is asked again
- *      └──► needs other clusters, which this thread cannot query: the reply says so and shows the local result
+ *     query ──► response ──► text and explanation
+ *       ├──► no response template yet: the query is retried after the event loop has built it
+ *       └──► needs other clusters, which this thread cannot query: shows the local result with a note
  *
- * What can go wrong: a name or a type that is none, or a name that only another cluster can answer. That no answer can
- * be built for lack of memory shows as SERVFAIL, as it would in DNS. */
+ * The request fails if the name or type is invalid, or if only another cluster can answer. Running out of memory while
+ * building a response results in SERVFAIL, as it does over DNS. */
 #include "http/api/api.h"
 
 #include <stdio.h>
@@ -17,16 +17,16 @@
 #include "dns/wire.h"
 
 #define EDNS_SIZE DNS_UDP_MAX
-#define TOLD_MAX  8 /* instances that are left out, by name */
+#define TOLD_MAX  8 /* maximum number of excluded instances named in the explanation */
 
 struct query {
-    struct dns_name name; /* as asked */
+    struct dns_name name; /* query name, in the client's letter case */
     uint16_t type;
     const char *type_name;
-    uint16_t flags; /* DNS_RD; 0: others may have the name, so the question is for what we have ourselves */
-    bool is_theirs; /* even that is not for us to say */
+    uint16_t flags; /* DNS_RD at first; 0 to retry with local data only if the query would be forwarded */
+    bool is_theirs; /* only another cluster can answer, even without DNS_RD */
     uint8_t round;
-    uint32_t wanted; /* asked again when the reader is served this; see answer/answer.h */
+    uint32_t wanted; /* retry the query when this build request has completed; see answer/answer.h */
     uint8_t packet[DNS_TCP_MAX];
 };
 
@@ -54,7 +54,7 @@ static enum http_outcome begin(struct http_call *call)
     return HTTP_WAIT;
 }
 
-/* As dig sends it, but without a random id. Returns its length. */
+/* Writes an EDNS query like dig's, but with ID 0. Returns its length. */
 static size_t write_query(struct query *q)
 {
     struct wire_writer w = wire_writer(q->packet, sizeof(q->packet));
@@ -74,7 +74,7 @@ static size_t write_query(struct query *q)
     return (size_t)(w.at - q->packet);
 }
 
-/* The length of the answer; 0: not yet. */
+/* Returns the length of the DNS response, or 0 if the query was deferred or would be forwarded. */
 static size_t ask(struct http_call *call, struct query *q)
 {
     struct answer_reader *reader = call->server->reader;
@@ -92,7 +92,7 @@ static size_t ask(struct http_call *call, struct query *q)
     return item.len;
 }
 
-/* ── why ── */
+/* ── explanation ── */
 
 static void say_left_out(struct json *j, const struct instance *i)
 {
@@ -142,7 +142,7 @@ static void say_at_address(struct json *j, const struct publish_whose *w)
     }
 }
 
-/* Of a name that is no service's. */
+/* Explains the RCODE for a name that does not belong to a service. */
 static const char *meaning(const char *rcode)
 {
     if (strcmp(rcode, "REFUSED") == 0)
@@ -167,7 +167,7 @@ static void write_why(struct json *j, const struct query *q, const struct publis
     json_close(j, ']');
 }
 
-/* All that the answer tells of? */
+/* Returns true if the token may read every service that the response reveals. */
 static bool may_read(struct http_call *call, const struct publish_whose *w)
 {
     bool may = w->service == NULL || http_may(call, RIGHT_READ, w->service->name);

@@ -1,4 +1,4 @@
-/* rollcall's own paths: what Consul has no word for, and what other programs ask for in forms of theirs. */
+/* Routes of the native API: features without a Consul equivalent, and endpoints for Prometheus and Envoy. */
 #include "http/api/api.h"
 #include "http/routes.h"
 

@@ -1,5 +1,5 @@
-/* Services and instances in the registry's own words, which are those of LIST (rollcall-protocol(7)), with leases to
- * the millisecond; and what an operator does to an instance. */
+/* Native API handlers that list services and instances, and drain or deregister an instance. The JSON fields match
+ * those of LIST in rollcall-protocol(7), with lease times in milliseconds. */
 #include <inttypes.h>
 
 #include "http/api/api.h"
@@ -32,7 +32,7 @@ void own_states(struct json *j, const struct service *s)
     json_close(j, '}');
 }
 
-/* `s` NULL: nobody is registered by this name. */
+/* `s` is NULL if no service of this name is registered. */
 static void service_members(struct json *j, const char *name, const struct service *s, uint64_t now_ms)
 {
     json_text(j, "name", name);
@@ -86,8 +86,8 @@ static void write_ports(struct json *j, const struct description *d)
     json_close(j, ']');
 }
 
-/* How long its lease lasts still, or which node knows that. A node of a cluster lets it go a little later than it
- * promised. */
+/* Writes the owner node and the remaining lease time, if known here. The time is capped at the lease duration, because
+ * a cluster node expires a lease slightly later than it granted. */
 static void write_lease_end(struct json *j, const struct instance *i, uint64_t now_ms)
 {
     uint64_t left_ms = until_ms(now_ms, i->deadline_ms);
@@ -98,7 +98,7 @@ static void write_lease_end(struct json *j, const struct instance *i, uint64_t n
         json_uint(j, "remaining_ms", left_ms < i->desc->lease_ms ? left_ms : i->desc->lease_ms);
 }
 
-/* What the name of its host stands for, and why that is not known, or may be no longer true. */
+/* Writes the resolved addresses of the instance's host name, and the reason if they are missing or may be stale. */
 static void write_host(struct json *j, const struct core_parts *parts, const struct instance *i)
 {
     const struct host_addresses *a = registry_addresses(parts->registry, i);
@@ -138,7 +138,7 @@ static void write_instance(struct json *j, const struct core_parts *parts, const
     json_close(j, '}');
 }
 
-/* As REGIONS has them; a region's own share comes first. */
+/* Writes the same data as the REGIONS command. In "answered_by", the region's own percentage comes first. */
 static void write_regions(struct json *j, struct publisher *p, const struct service *s)
 {
     struct publish_shares now = {.n = 0};
@@ -186,7 +186,7 @@ enum http_outcome own_service(struct http_call *call)
     return HTTP_REPLIED;
 }
 
-/* ── what an operator does ── */
+/* ── drain and deregister ── */
 
 static enum http_outcome refused(struct http_call *call)
 {
@@ -195,7 +195,7 @@ static enum http_outcome refused(struct http_call *call)
     return http_fail(call, status, "%s", call->answer->u.reply.text);
 }
 
-/* Has the core do it to the instance of the path, then tells what came of it. */
+/* The first run submits the event for the instance named in the path. The second run responds with the result. */
 static enum http_outcome act(struct http_call *call, enum event_type type, bool is_off)
 {
     struct json j;

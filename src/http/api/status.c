@@ -1,4 +1,4 @@
-/* How the server is: for people, for Prometheus, and for whoever decides whether it gets questions. */
+/* Server status endpoints: /metrics, the liveness and readiness probes, and /v1/server. */
 #include "http/api/api.h"
 
 #include <string.h>
@@ -45,7 +45,7 @@ enum http_outcome own_server(struct http_call *call)
     json_open(&j, "domains", '[');
     for (size_t i = 0; (domain = publish_domain_at(s->parts->publisher, i)) != NULL; i++) {
         dns_name_text(domain->wire, text);
-        text[strlen(text) - 1] = '\0'; /* the final dot */
+        text[strlen(text) - 1] = '\0'; /* remove the trailing dot */
         json_text(&j, NULL, text);
     }
     json_close(&j, ']');

@@ -1,5 +1,5 @@
-/* GET /v1/agent/...: what this server keeps itself. In a cluster that is what it owns: the other nodes have agents of
- * their own. */
+/* GET /v1/agent/...: reports the instances that this node owns. Each node of a cluster acts as a separate Consul
+ * agent. */
 #include "http/consul/consul.h"
 
 #include <inttypes.h>
@@ -57,7 +57,7 @@ enum http_outcome consul_agent_services(struct http_call *call)
     return consul_list(call, 0, &kind);
 }
 
-/* ?hash waits until the content is another. */
+/* With ?hash, the request blocks until the instance's ContentHash differs from that value. */
 enum http_outcome consul_agent_service(struct http_call *call)
 {
     struct json j;
@@ -102,7 +102,7 @@ enum http_outcome consul_agent_checks(struct http_call *call)
     return consul_list(call, 0, &kind);
 }
 
-/* ── health: for load balancers that look at the status alone ── */
+/* ── health endpoints for load balancers that use only the HTTP status ── */
 
 static uint16_t http_status_of(enum check_status worst)
 {
@@ -122,7 +122,8 @@ static void health_entry(struct json *j, const struct http_call *call, const str
     json_close(j, '}');
 }
 
-/* The reply whose status is that of the worst; ?format=text has its word only. False: the body is complete. */
+/* Starts a response whose HTTP status reflects `worst`. Returns true if the caller must write the JSON body. With
+ * ?format=text, the body is just the status name. */
 static bool health_begin(struct http_call *call, enum check_status worst, struct json *j)
 {
     const char *format = http_param(call, "format");

@@ -1,4 +1,4 @@
-/* GET /v1/catalog/...: all that is registered, wherever. */
+/* GET /v1/catalog/...: reports the services, instances and nodes of the whole cluster. */
 #include "http/consul/consul.h"
 
 #include <stdlib.h>
@@ -49,7 +49,7 @@ enum http_outcome consul_catalog_services(struct http_call *call)
     return consul_list(call, index, &kind);
 }
 
-/* ── the instances of one ── */
+/* ── instances of one service ── */
 
 static void catalog_service(struct http_call *call, struct json *j, struct instance *i)
 {
@@ -85,7 +85,7 @@ enum http_outcome consul_catalog_service(struct http_call *call)
 
 /* ── nodes ── */
 
-/* How one that registered by the catalog is found among the instances: the first of each node stands for it. */
+/* External nodes (from catalog/register) exist only in instance metadata. Each is listed at its newest instance. */
 static void list_node(struct http_call *call, struct json *j, struct instance *i)
 {
     const char *node = description_meta(i->desc, META_NODE);

@@ -1,11 +1,11 @@
-/* What changes or ends a registration that is there, found by one of Consul's ids. */
+/* Consul handlers that update or remove an existing instance, identified by its ServiceID or CheckID. */
 #include "http/consul/consul.h"
 #include "http/consul/draft.h"
 
 #include <stdio.h>
 #include <stdlib.h>
 
-/* The event of an instance; its names are the registry's, and copied by it. */
+/* Prepares an event for an instance. The event can borrow the instance's names, because the registry copies them. */
 static enum http_outcome feed(struct http_call *call, enum event_type type, const struct instance *i)
 {
     call->event = (struct event){.type = type, .service = i->service->name, .id = i->desc->id};
@@ -19,7 +19,7 @@ static enum http_outcome denied(struct http_call *call)
 
 /* ── agent/service ── */
 
-/* An id that nobody has is no error, as in Consul: it is gone. */
+/* As in Consul, deregistering an unknown ID succeeds. */
 enum http_outcome consul_deregister(struct http_call *call)
 {
     if (call->step > 0)
@@ -115,7 +115,7 @@ enum http_outcome consul_check_update(struct http_call *call)
     json_t *json = consul_body(call);
     if (json == NULL)
         return HTTP_REPLIED;
-    /* The event's note is the JSON's: it lives until the call ends. */
+    /* The event's note points into the JSON, so keep the JSON until the call ends. */
     call->state = json;
     call->free_state = consul_free_json;
     if (consul_text(json, "status", &status, &e) != 0 || consul_text(json, "output", &output, &e) != 0)
@@ -126,13 +126,13 @@ enum http_outcome consul_check_update(struct http_call *call)
     return report(call, s, output);
 }
 
-/* ── catalog/deregister: one service of a node, or all ── */
+/* ── catalog/deregister: one or all instances of a node ── */
 
 struct leaving {
-    char node[HTTP_ID_MAX], service_id[HTTP_ID_MAX]; /* service_id "": all of the node */
+    char node[HTTP_ID_MAX], service_id[HTTP_ID_MAX]; /* an empty service_id selects all instances of the node */
 };
 
-/* An id is unique on its node only. */
+/* A ServiceID is unique only within a node, so the node must match too. */
 static const struct instance *service_of_node(const struct http_call *call, const struct leaving *l)
 {
     const struct http_server *s = call->server;
@@ -142,7 +142,7 @@ static const struct instance *service_of_node(const struct http_call *call, cons
     return i != NULL && strcmp(consul_node_name(s, i), l->node) == 0 ? i : NULL;
 }
 
-/* The next one to go; NULL: there is none. */
+/* Returns the next instance to deregister, or NULL if none is left. */
 static const struct instance *next_leaving(struct http_call *call, const struct leaving *l)
 {
     if (l->service_id[0] != '\0')

@@ -1,6 +1,6 @@
-/* Checks as Consul shows them. Consul decides by the checks alone who is passing, and so do its clients; so whatever
- * else takes an instance out of the answers here (DRAIN, a hold, the end of its lease) is a check more that is
- * critical. */
+/* Presents health checks in Consul's format. Consul clients derive health from checks alone. Any other reason for
+ * excluding an instance from DNS (draining, flap suppression, lease expiry) therefore appears as an extra critical
+ * check. */
 #include "http/consul/consul.h"
 
 #include <stdio.h>
@@ -10,7 +10,7 @@ static const struct check_spec *spec_at(const struct instance *i, uint16_t k)
     return i->checks != NULL ? &i->checks->specs[k] : &i->desc->more->checks[k];
 }
 
-/* A check without a result yet is critical, unless the instance is served as it was before a restart. */
+/* A check without a result takes the instance's status: critical, unless saved health was restored after a restart. */
 static enum check_status status_at(const struct instance *i, uint16_t k)
 {
     enum check_status status = i->checks != NULL ? i->checks->states[k].status : CHECK_NONE;
@@ -32,7 +32,7 @@ static void fill_real(const struct instance *i, uint16_t k, struct consul_check 
     out->type = spec->type == CHECK_HTTPS ? "http" : check_type_name(spec->type);
 }
 
-/* What the checks do not tell. */
+/* Builds the synthetic critical check for an instance state that the real checks do not explain. */
 static void fill_state(const struct instance *i, struct consul_check *out)
 {
     char id[HTTP_ID_MAX];

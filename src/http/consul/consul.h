@@ -1,5 +1,5 @@
-/* What the handlers of Consul's paths share: headers, nodes, services and checks as Consul writes them. Private to
- * http/. */
+/* Handlers of the Consul-compatible API, and helpers that write Consul's headers and JSON objects. A `key` parameter is
+ * the JSON member name, or NULL inside an array. Private to http/. */
 #ifndef HTTP_CONSUL_CONSUL_H
 #define HTTP_CONSUL_CONSUL_H
 
@@ -12,45 +12,50 @@
 #define CONSUL_DATACENTER  "dc1"
 #define CONSUL_NODE_ID_MAX 37
 
-/* ── write.c: pieces of JSON ── */
+/* ── write.c: JSON fragments ── */
 
-/* Begins a reply of JSON; with the headers of a catalog's read where `index` is not 0. False: out of memory, return
- * HTTP_REPLIED. */
+/* Starts a JSON response. A nonzero `index` adds X-Consul-Index and the related headers. Returns false if out of
+ * memory; the handler must then return HTTP_RESPONDED. */
 bool consul_begin(struct http_call *call, uint64_t index, struct json *j) MUST_CHECK;
-/* The same for a long list. */
+/* Starts a response like consul_begin and streams a list as its body. */
 enum http_outcome consul_list(struct http_call *call, uint64_t index, const struct http_list_kind *kind);
-/* What `write` says of each instance of the service that the path names, as a list; it may wait, and the reply is
- * shared. */
+/* Responds with an array, calling `write` for each instance of the service named in the path. Supports blocking queries
+ * and caches the response. */
 enum http_outcome consul_instances(struct http_call *call,
                                    void (*write)(struct http_call *call, struct json *j, struct instance *i));
-/* X-Consul-Index of what is asked of a service; NULL: there is none. Never 0. It also grows when the guard of the
- * service ends, which no revision tells of, though there are fewer to answer then. */
+/* Returns the nonzero X-Consul-Index of a service, which is NULL if unknown. The index also increases when protection
+ * mode ends, because that reduces the served instances without a new revision. */
 uint64_t consul_index(const struct http_server *s, const struct service *service);
-/* http_must_wait for such an index. */
+/* Like http_must_wait, for an index from consul_index. */
 bool consul_must_wait(struct http_call *call, const char *service, uint64_t index);
 const char *consul_status(enum check_status status); /* "passing", "warning" or "critical" */
+/* Maps the instance's state to passing, warning or critical. */
 enum check_status consul_instance_status(const struct instance *i);
 
-/* `i` NULL: this server. Else where Consul would have the instance: its agent, or a node that its catalog was told
- * of. */
+/* Returns the instance's Consul node: its external node (from catalog/register) or its owner. In all node functions, a
+ * NULL instance selects this server. */
 const char *consul_node_name(const struct http_server *s, const struct instance *i);
-char *consul_node_id(const char *name, char out[CONSUL_NODE_ID_MAX]); /* always the same for a name. Returns out */
+char *consul_node_id(const char *name, char out[CONSUL_NODE_ID_MAX]); /* derives a stable UUID; returns `out` */
+/* These write a node's ID, name and address members, its metadata, and the complete node object. */
 void consul_node_members(struct json *j, const struct http_server *s, const struct instance *i);
 void consul_node_meta(struct json *j, const char *key, const struct instance *i);
 void consul_node(struct json *j, const char *key, const struct http_server *s, const struct instance *i);
 
-/* the first one: Consul has one. Returns out */
+/* Formats the instance's first address, because Consul supports only one. Returns `out`. */
 char *consul_address(const struct instance *i, char out[ADDRESS_TEXT_MAX]);
+/* These write an instance's tags, tagged addresses, user metadata and weights. */
 void consul_tags(struct json *j, const char *key, const struct instance *i);
 void consul_tagged(struct json *j, const char *key, const struct instance *i);
 void consul_meta(struct json *j, const char *key, const struct instance *i, bool is_null_if_empty);
 void consul_weights(struct json *j, const char *key, const struct instance *i);
-void consul_locality(struct json *j, const struct instance *i); /* nothing if it did not say its region */
+void consul_locality(struct json *j, const struct instance *i); /* writes nothing without a region attribute */
+/* Writes placeholder service mesh objects under the two given keys. */
 void consul_proxy(struct json *j, const char *proxy, const char *connect);
-/* An instance, as catalog and health endpoints have it. */
+/* Writes an instance as the service object of the catalog and health endpoints. */
 void consul_service(struct json *j, const char *key, const struct instance *i);
-void consul_service_named(struct json *j, const char *id, const struct instance *i); /* the key came from outside */
-/* Does it have each ?tag? */
+/* escapes the untrusted key `id` */
+void consul_service_named(struct json *j, const char *id, const struct instance *i);
+/* Returns true if the instance has every tag that the request names with ?tag. */
 bool consul_has_tags(const struct http_call *call, const struct instance *i);
 
 /* ── check.c ── */
@@ -60,14 +65,14 @@ struct consul_check {
     enum check_status status;
     const char *notes, *output, *type;
 };
-/* Check k of an instance, from 0; false: there are no more. */
+/* Gets check `k` (zero-based), including a synthetic one for states such as draining. Returns false past the end. */
 bool consul_check_at(const struct instance *i, uint16_t k, struct consul_check *out);
-/* `key` NULL: in a list. */
+/* Writes a check object. `key` is its member name, or NULL inside an array. */
 void consul_check(struct json *j, const char *key, const struct http_server *s, const struct instance *i,
                   const struct consul_check *c, uint64_t revision);
-void consul_node_check(struct json *j, const struct http_server *s); /* serfHealth: this server lives */
+void consul_node_check(struct json *j, const struct http_server *s); /* writes the always passing serfHealth check */
 
-/* ── the handlers ── */
+/* ── handlers, described in routes.c ── */
 
 typedef enum http_outcome consul_handler(struct http_call *call);
 /* health.c */

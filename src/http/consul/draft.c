@@ -162,7 +162,7 @@ int consul_draft_take(struct consul_draft *d, const struct instance *i)
     return rc;
 }
 
-/* ── the description ── */
+/* ── building the instance spec ── */
 
 static bool has_default_id(const struct consul_draft *d, size_t check)
 {

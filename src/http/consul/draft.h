@@ -15,21 +15,22 @@
 struct draft_check {
     const char *spec;
     const char *id, *name; /* NULL selects Consul's default */
-    bool is_registered;    /* it comes from the instance, not from the request */
+    bool is_registered;    /* copied from the registered instance rather than the request */
 };
 
 struct consul_draft {
     struct decoder decoder;
-    struct definition definition;            /* without the checks */
+    struct definition definition;            /* the decoded service, except for its checks */
     struct err error;                        /* the message of the function that failed */
-    const char *service, *service_id, *node; /* as given; node is META_NODE or NULL */
+    const char *service, *service_id, *node; /* from the client; `node` is an external node or NULL */
     const char *apart;                       /* this node's name if another agent uses the same ID, or NULL */
-    const struct description *registered;    /* NULL unless consul_draft_take set it */
+    const struct description *registered;    /* the existing instance's spec, if consul_draft_copy was called */
     struct draft_check checks[DRAFT_CHECKS_MAX];
     size_t n_checks;
     enum check_status initial; /* the initial status of the TTL checks, or CHECK_NONE */
 };
 
+/* Initializes an empty draft; consul_draft_fini frees the strings that it has allocated. */
 void consul_draft_init(struct consul_draft *d);
 void consul_draft_fini(struct consul_draft *d);
 /* Reads a service. `name_key` is "name" for agent/service/register and "service" for catalog/register. */
@@ -47,13 +48,13 @@ json_t *consul_member(const json_t *object, const char *key);
 /* Sets *out to a string member, or to NULL if it is missing. Another type is an error. */
 int consul_text(const json_t *object, const char *key, const char **out, struct err *e) MUST_CHECK;
 
-/* ── of the handlers that read a body (register.c) ── */
+/* ── helpers for handlers that read a request body (register.c) ── */
 
-/* NULL: it is no JSON object, and the reply says so. */
+/* Parses the body as a JSON object; free it with consul_free_json. On error, sets a 400 response and returns NULL. */
 json_t *consul_body(struct http_call *call);
 void consul_free_json(void *json);
-enum check_status consul_read_status(const char *text); /* CHECK_NONE: it is none */
-/* The reply to an event that was refused, and to one that was not: nothing, or `true` of the catalog. */
+enum check_status consul_read_status(const char *text); /* returns CHECK_NONE for an invalid status name */
+/* These respond to a failed and to a successful event. The success body is `true` if is_catalog, otherwise empty. */
 enum http_outcome consul_refused(struct http_call *call, const struct effect *answer);
 enum http_outcome consul_done(struct http_call *call, bool is_catalog);
 

@@ -1,10 +1,10 @@
-/* Reads the expression and decides it in one go, for each element anew: who filters in a query does so over few.
+/* Parses and evaluates the expression in one pass, again for each element, because filtered lists are usually short.
  *
- *     either  := both { "or" both }          both := one { "and" one }
- *     one     := "not" one | "(" either ")" | value ["not"] "in" selector | selector test
+ *     or_expr := and_expr { "or" and_expr }          and_expr := term { "and" term }
+ *     term    := "not" term | "(" or_expr ")" | value ["not"] "in" selector | selector test
  *     test    := ("==" | "!=") value | ["not"] "contains" value | "is" ["not"] "empty"
  *
- * What can go wrong: it is no such expression, or is longer or nested deeper than anybody writes. */
+ * Expressions that are malformed, too long or nested too deeply are rejected. */
 #include "http/consul/filter.h"
 
 #include <jansson.h>
@@ -12,20 +12,20 @@
 
 #define DEPTH_MAX 32
 #define WORD_MAX  256
-#define TEXT_MAX  1024 /* it is read for each of thousands of elements, while all others wait */
+#define TEXT_MAX  1024 /* filter length limit; parsing it for each element blocks the control thread */
 
 struct filter_parser {
     const char *at;
     const json_t *element;
     unsigned depth;
     bool is_wrong;
-    char word[WORD_MAX]; /* the latest one */
+    char word[WORD_MAX]; /* the most recently read token */
     bool is_quoted;
 };
 
 static bool either(struct filter_parser *r);
 
-/* ── words ── */
+/* ── tokens ── */
 
 static void skip_blanks(struct filter_parser *r)
 {
@@ -42,7 +42,7 @@ static void take(struct filter_parser *r, const char *from, size_t len)
     r->word[len] = '\0';
 }
 
-/* A text in quotes, or what stands up to a blank or an operator. */
+/* Reads a quoted string, or a token that ends at white space or an operator, into r->word. */
 static bool word(struct filter_parser *r)
 {
     skip_blanks(r);
@@ -78,7 +78,7 @@ static bool consume(struct filter_parser *r, const char *text)
 
 /* ── values ── */
 
-/* "Service.Meta.version" or "Meta[\"a.b\"]"; NULL: there is no such thing. Uses the word up. */
+/* Resolves the selector in r->word, such as Service.Port or Meta["a.b"], and clobbers it. Returns NULL if absent. */
 static const json_t *selected(struct filter_parser *r)
 {
     const json_t *at = r->element;
@@ -120,7 +120,7 @@ static bool is_equal(const json_t *value, const char *text)
     return json_is_string(value) && strcmp(json_string_value(value), text) == 0;
 }
 
-/* A member of a list, a key of an object, a part of a text. */
+/* Tests for an array element, an object key or a substring, depending on the type of `value`. */
 static bool contains(const json_t *value, const char *text)
 {
     for (size_t i = 0; i < json_array_size(value); i++)
@@ -143,7 +143,7 @@ static bool wrong(struct filter_parser *r)
     return false;
 }
 
-/* What follows a selector. */
+/* Evaluates the operator and operand that follow a selector. */
 static bool test(struct filter_parser *r, const json_t *value)
 {
     if (consume(r, "is")) {
@@ -234,7 +234,7 @@ struct http_mark http_filter_mark(const struct json *j)
     return (struct http_mark){.before = *j, .len = j->out->len};
 }
 
-/* Where the value begins: behind a comma, blanks and its key. */
+/* Skips a leading comma, white space and member name. Returns the start of the JSON value. */
 static const char *value_of(const char *at)
 {
     at += strspn(at, ", \n");

@@ -1,4 +1,4 @@
-/* GET /v1/health/...: who is there, and how they are. */
+/* GET /v1/health/...: lists instances and their health checks. */
 #include "http/consul/consul.h"
 
 #include <strings.h>
@@ -18,7 +18,7 @@ bool consul_has_tags(const struct http_call *call, const struct instance *i)
 
 /* ── the instances of a service ── */
 
-/* Whom DNS gives, but for those with a warning. */
+/* For ?passing: selects the instances that DNS serves, except those in the warning state. */
 static bool is_passing(const struct instance *i)
 {
     return i->state == STATE_PASSING || (instance_is_served(i) && i->state != STATE_WARNING);

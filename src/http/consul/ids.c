@@ -1,12 +1,12 @@
-/* An entry for each name that cannot be computed; its text is the description's. A change of description takes the old
- * entries out and puts the new ones in.
+/* The index has an entry for each ServiceID, CheckID and node name found in metadata. Entries borrow their strings from
+ * the instance spec and are replaced when the spec changes.
  *
  *     by_text ──► newest "ext" ◄──► "ext" ◄──► "ext" ◄── by_instance
  *
- * Thousands may have the same text, as all services of one node have: so only the newest of them is found by it, and
- * the others hang on that one.
+ * Thousands of entries can share a string, such as a node name. Only the newest is in by_text, and the others are
+ * linked to it.
  *
- * What can go wrong: no memory for an entry. Then the next look-up walks the registry and makes them all anew. */
+ * If an entry cannot be allocated, the next lookup rebuilds the index from the registry. */
 #include "http/consul/ids.h"
 
 #include <inttypes.h>
@@ -19,16 +19,16 @@
 #include "base/list.h"
 #include "base/map.h"
 
-#define ID_HASH_LEN 12 /* hexadecimal digits that make an id unique again */
+#define ID_HASH_LEN 12 /* hex digits of the hash suffix that keeps a sanitized ID unique */
 
 enum entry_kind { ENTRY_SERVICE, ENTRY_CHECK, ENTRY_NODE };
 
 struct consul_id_entry {
-    struct map_node by_text; /* of the newest only */
+    struct map_node by_text; /* in the map only if is_newest */
     struct map_node by_instance;
-    struct list same; /* a ring of those with this kind and text, from the newest to the oldest */
+    struct list same; /* ring of entries with the same kind and text, newest first */
     struct instance *instance;
-    const char *text; /* part of the instance's description */
+    const char *text; /* borrowed from the instance spec */
     uint16_t check;
     uint8_t kind;
     bool is_newest;
@@ -38,7 +38,7 @@ struct http_ids {
     struct registry *registry;
     struct map by_text, by_instance;
     uint64_t key;
-    bool is_partial; /* there was no memory for an entry */
+    bool is_partial; /* an allocation failed, so the index must be rebuilt */
 };
 
 /* ── metadata ── */
@@ -54,7 +54,7 @@ bool http_meta_is_ours(const char *key)
            has_prefix(key, META_CHECKNAME);
 }
 
-/* What a pair of the metadata names. */
+/* Classifies a metadata pair. Returns false if its key is not indexed. */
 static bool kind_of(const struct meta *m, uint8_t *kind, uint16_t *check)
 {
     *check = 0;
@@ -82,7 +82,7 @@ static uint64_t hash_of_instance(const struct http_ids *ids, const struct instan
     return hash_mix((uintptr_t)i ^ HASH_C1, ids->key ^ HASH_C2);
 }
 
-/* The newest one. */
+/* Returns the newest entry with this kind and text, or NULL. */
 static struct consul_id_entry *first_entry(const struct http_ids *ids, uint8_t kind, const char *text)
 {
     MAP_FOR_EACH_HASH (struct consul_id_entry, e, &ids->by_text, by_text, hash_of(ids, kind, text))
@@ -119,7 +119,7 @@ static void insert(struct http_ids *ids, struct consul_id_entry *e)
     map_insert(&ids->by_instance, &e->by_instance, hash_of_instance(ids, e->instance));
 }
 
-/* No text is read: of those that are left, too, it may be gone. */
+/* Must not read the text of any entry, because the spec that owns it may already have been freed. */
 static void drop(struct http_ids *ids, struct consul_id_entry *e)
 {
     struct consul_id_entry *next = next_entry(e);
@@ -201,7 +201,7 @@ void http_ids_change(struct http_ids *ids, const struct effect *x)
         add(ids, x->u.change.instance);
 }
 
-/* ── looking up ── */
+/* ── lookup ── */
 
 static struct consul_id_entry *first(struct http_ids *ids, uint8_t kind, const char *text)
 {
@@ -212,13 +212,13 @@ static struct consul_id_entry *first(struct http_ids *ids, uint8_t kind, const c
     return first_entry(ids, kind, text);
 }
 
-/* Metadata that did not come through here may name checks that there are not. */
+/* Metadata set through another interface may refer to a check that does not exist. */
 static bool is_there(const struct consul_id_entry *e)
 {
     return e->kind != ENTRY_CHECK || e->check < http_n_checks(e->instance);
 }
 
-/* How far away is it? This agent comes first, then others, then nodes without one. */
+/* Ranks instances that share an ID: 0 for this agent, 1 for another cluster node, 2 for an external node. */
 static int distance(const struct instance *i)
 {
     return description_meta(i->desc, META_NODE) != NULL ? 2 : i->owner != NULL;
@@ -244,7 +244,7 @@ struct instance *http_ids_same(struct http_ids *ids, const char *node, const cha
     return NULL;
 }
 
-/* "web:10-0-0-5-8080" */
+/* Finds an instance without META_ID by its implicit ServiceID, such as "web:10-0-0-5-8080". */
 static struct instance *find_plain(const struct http_ids *ids, const char *text)
 {
     char name[SERVICE_NAME_MAX + 1];
@@ -294,7 +294,7 @@ struct instance *http_ids_of_node(struct http_ids *ids, const char *node)
     return e != NULL ? e->instance : NULL;
 }
 
-/* ── names ── */
+/* ── ID formatting ── */
 
 uint16_t http_n_checks(const struct instance *i)
 {
@@ -325,7 +325,7 @@ char *http_check_id(const struct instance *i, uint16_t check, char out[HTTP_ID_M
     return out;
 }
 
-/* FNV-1a: every node and every version must find the same id. */
+/* Uses unseeded FNV-1a, because every node and every release must derive the same ID. */
 static uint64_t stable_hash(const char *text)
 {
     uint64_t h = UINT64_C(0xcbf29ce484222325);
@@ -334,7 +334,7 @@ static uint64_t stable_hash(const char *text)
     return h;
 }
 
-/* A label that is as near to the text as one can be. */
+/* Converts a string to a DNS label by replacing invalid characters with '-' and appending a hash. */
 static void make_label(const char *text, char out[INSTANCE_ID_MAX + 1])
 {
     size_t len = 0;
@@ -357,10 +357,10 @@ const char *http_instance_id(const char *service, const char *service_id, const 
         service_id = service;
     *keep = service_id;
     if (strlen(service_id) >= HTTP_ID_MAX || len >= HTTP_ID_MAX)
-        return NULL; /* the registry refuses what is too long */
+        return NULL; /* the registry will reject the overlong value */
     if (strcmp(label_fold(service, a), label_fold(service_id, b)) == 0)
         return NULL;
-    if (node != NULL) { /* another node may have the same one */
+    if (node != NULL) { /* include the node name, because another node may use the same ServiceID */
         snprintf(both, sizeof(both), "%s:%.254s", service_id, node);
         make_label(both, out);
         return out;

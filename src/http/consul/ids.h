@@ -1,14 +1,14 @@
-/* Consul's ids, and how they are kept. An instance of ours has an id that is a label and unique in its service; a
- * ServiceID of Consul is any text, unique on its agent, and a CheckID likewise.
+/* Maps Consul IDs to instances. A rollcall instance ID is a DNS label that is unique per service. A Consul ServiceID or
+ * CheckID is an arbitrary string that is unique per agent, so the original is stored in the instance's metadata.
  *
- *     ServiceID that registered it     instance        metadata that keeps the rest
- *     demo-1                           demo-1          consul-id=demo-1
- *     host:web:8080                    host-web-8080-5f0c1a2b3c4d   consul-id=host:web:8080
- *     (none, or the service's name)    by address and port          consul-id=web
- *     web:10-0-0-5-8080 of web         10-0-0-5-8080   none: that is how an instance is called that came another way
+ *     ServiceID                      instance ID                  metadata
+ *     demo-1                         demo-1                       consul-id=demo-1
+ *     host:web:8080                  host-web-8080-5f0c1a2b3c4d   consul-id=host:web:8080
+ *     (none, or the service name)    from address and port        consul-id=web
+ *     web:10-0-0-5-8080 in web       10-0-0-5-8080                none; natively registered instances use this form
  *
- * A check is called service:SERVICEID, with :1, :2, ... if there are several, unless consul-check-1=... says otherwise.
- * The metadata travels with the instance, to the store and to other nodes; what it names is found here in O(1). */
+ * The default CheckID is service:SERVICEID, followed by :1, :2, ... if there are several checks; consul-check-N
+ * overrides it. The metadata is stored and replicated with the instance. This index finds an ID in O(1). */
 #ifndef HTTP_CONSUL_IDS_H
 #define HTTP_CONSUL_IDS_H
 
@@ -17,36 +17,37 @@
 
 #define HTTP_ID_MAX    255 /* bytes of a ServiceID or CheckID, NUL included */
 #define META_ID        "consul-id"
-#define META_NODE      "consul-node"   /* a node that Consul's catalog would know beside its agents */
-#define META_CHECK     "consul-check-" /* and the number of the check, from 1: its CheckID */
-#define META_CHECKNAME "consul-name-"  /* likewise: its Name */
+#define META_NODE      "consul-node"   /* metadata key for an external node, one without an agent */
+#define META_CHECK     "consul-check-" /* key prefix for a CheckID, followed by the check's number (from 1) */
+#define META_CHECKNAME "consul-name-"  /* key prefix for a check's Name, followed by the check's number */
 
 struct http_ids;
 
-/* Walks all that is registered. ERR_NOMEM. */
+/* Indexes all registered instances. `key` is a random hash seed. Returns 0 or ERR_NOMEM. */
 int http_ids_new(struct registry *registry, uint64_t key, struct http_ids **out) MUST_CHECK;
-void http_ids_free(struct http_ids *ids);                                /* NULL is allowed */
-void http_ids_change(struct http_ids *ids, const struct effect *change); /* each one, when it takes effect */
+void http_ids_free(struct http_ids *ids);                                /* accepts NULL */
+void http_ids_change(struct http_ids *ids, const struct effect *change); /* call for every applied registry change */
 
-/* What a registration under this id replaces: `node` NULL: on this agent. NULL: nothing. */
+/* Returns the instance with this ServiceID on an external node, or on this agent if `node` is NULL; NULL if none. */
 struct instance *http_ids_same(struct http_ids *ids, const char *node, const char *service_id);
-/* NULL: no such id. If several nodes have one each of that id, that of this node. */
+/* Finds an instance by ServiceID, preferring this node's if several nodes use the ID. Returns NULL if not found. */
 struct instance *http_ids_service(struct http_ids *ids, const char *service_id);
-/* `check`: its index in the instance's checks. */
+/* Finds an instance by CheckID and sets *check to the index of that check. Returns NULL if not found. */
 struct instance *http_ids_check(struct http_ids *ids, const char *check_id, uint16_t *check);
-/* The newest instance with that META_NODE; NULL: none. */
+/* Returns the newest instance of an external node (META_NODE), or NULL. */
 struct instance *http_ids_of_node(struct http_ids *ids, const char *node);
 
-/* Its own, or those of its service; also of an instance whose checks another node runs. */
+/* Counts the instance's own checks or those inherited from its service, even if another node runs them. */
 uint16_t http_n_checks(const struct instance *i);
-/* As Consul calls them. Return out. */
+/* These format the Consul ServiceID and CheckID of an instance, and return `out`. */
 char *http_service_id(const struct instance *i, char out[HTTP_ID_MAX]);
 char *http_check_id(const struct instance *i, uint16_t check, char out[HTTP_ID_MAX]);
-/* The id of the instance that is registered as `service_id` (NULL: none was given) on `node` (its META_NODE, or NULL).
- * NULL in *keep: the metadata needs no META_ID. */
+/* Derives an instance ID from the ServiceID and the external node; both may be NULL. Returns `out`, or NULL to select
+ * the default ID. Sets *meta_id to the value for META_ID, or to NULL if none is needed. */
 const char *http_instance_id(const char *service, const char *service_id, const char *node,
                              char out[INSTANCE_ID_MAX + 1], const char **keep);
 
+/* Returns true for the META_* keys above, which Consul clients cannot set or see. */
 bool http_meta_is_ours(const char *key);
 
 #endif

@@ -1,11 +1,11 @@
-/* What makes or replaces a registration: agent/service/register, agent/check/register and deregister, catalog/register.
+/* Handlers for agent/service/register, agent/check/register, agent/check/deregister and catalog/register.
  *
- * The happy path: the JSON becomes a description, EVENT_REGISTER makes it hold. Up to two events more follow: the first
- * status of a TTL check, if the request gives one, and the end of the instance that had this ServiceID before, because
- * Consul's ids are unique on their agent, whatever the service.
+ * The JSON is converted to an instance spec and submitted as EVENT_REGISTER. Up to two more events follow. One reports
+ * the initial status of a TTL check, if the request has one. The other deregisters the previous holder of the
+ * ServiceID, because a ServiceID is unique per agent across all services.
  *
- * What can go wrong: what Consul refuses (400, its words), a service that the token may not write (403), a store that
- * does not answer (500). */
+ * Errors: 400 with Consul's message for an invalid request, 403 if the token may not write the service, and 500 if the
+ * store is unavailable. */
 #include "http/consul/consul.h"
 #include "http/consul/draft.h"
 
@@ -13,15 +13,15 @@
 #include <stdlib.h>
 
 struct registering {
-    char service[SERVICE_NAME_MAX + 1], id[INSTANCE_ID_MAX + 1];         /* what is registered */
-    char old_service[SERVICE_NAME_MAX + 1], old_id[INSTANCE_ID_MAX + 1]; /* what had its ServiceID before */
-    enum check_status initial;                                           /* still to be reported; CHECK_NONE: nothing */
+    char service[SERVICE_NAME_MAX + 1], id[INSTANCE_ID_MAX + 1];         /* the instance being registered */
+    char old_service[SERVICE_NAME_MAX + 1], old_id[INSTANCE_ID_MAX + 1]; /* previous holder of the ServiceID */
+    enum check_status initial; /* TTL check status still to report, or CHECK_NONE */
     bool has_old;
-    bool is_apart;   /* another agent has the id that the instance would have */
-    bool is_catalog; /* the reply is `true` */
+    bool is_apart;   /* another node already uses the derived instance ID */
+    bool is_catalog; /* the request is catalog/register, whose response body is `true` */
 };
 
-/* ── replies ── */
+/* ── responses ── */
 
 enum http_outcome consul_refused(struct http_call *call, const struct effect *x)
 {
@@ -64,7 +64,7 @@ void consul_free_json(void *json)
     json_decref(json);
 }
 
-/* ── the events, one after the other ── */
+/* ── event sequence ── */
 
 static enum http_outcome report_initial(struct http_call *call, struct registering *r)
 {
@@ -83,7 +83,7 @@ static bool is_same(const char *a, const char *b)
     return strcmp(label_fold(a, x), label_fold(b, y)) == 0;
 }
 
-/* After each answer. Only the first event can fail the request: the others mend what follows from it. */
+/* Runs after each event completes. Only the registration can fail the request; follow-up events are best effort. */
 static enum http_outcome go_on(struct http_call *call)
 {
     struct registering *r = call->state;
@@ -99,8 +99,8 @@ static enum http_outcome go_on(struct http_call *call)
     return consul_done(call, r->is_catalog);
 }
 
-/* Heartbeats name nothing but an id. So who registers one that is in use must have the right to write that service,
- * too. */
+/* Heartbeats carry only an ID. Reusing a ServiceID or CheckID therefore requires write permission for the service that
+ * currently has it. */
 static bool may_use_ids(struct http_call *call, const struct consul_draft *d, const struct instance *old)
 {
     bool may = old == NULL || http_may(call, RIGHT_WRITE, old->service->name);
@@ -113,7 +113,7 @@ static bool may_use_ids(struct http_call *call, const struct consul_draft *d, co
     return may;
 }
 
-/* Another instance of this ServiceID, on this agent, is replaced. False: the token may not do that. */
+/* Records the previous holder of the ServiceID for deregistration. Returns false if the token may not replace it. */
 static bool remember_old(struct http_call *call, struct registering *r, const struct consul_draft *d)
 {
     const char *service_id = d->service_id != NULL && d->service_id[0] != '\0' ? d->service_id : d->service;
@@ -155,9 +155,9 @@ static enum http_outcome submit(struct http_call *call, struct consul_draft *d, 
     return HTTP_EVENT;
 }
 
-/* Is there an answer to go on with? In a cluster agents share the registry, but not their ids: where another one has
- * this id the request begins anew, to be called after its node, too. Who registers the same address and port at another
- * node is the same one, which has moved there. */
+/* Returns true if the registration has a result to continue with. ERR_MOVED means that another cluster node uses the
+ * instance ID. The request then restarts with this node's name added to the ID. If the address and port also match,
+ * there is no conflict: the instance has moved to this node. */
 static bool is_answered(struct http_call *call)
 {
     struct registering *r = call->state;
@@ -170,7 +170,7 @@ static bool is_answered(struct http_call *call)
 
 /* ── agent/service/register ── */
 
-/* Where the instance is if it does not say so: who registers from another machine means itself. */
+/* A registration without an address gets the remote client's address, or this node's if the client is local. */
 static const char *default_address(const struct http_call *call)
 {
     return call->request->peer != NULL ? call->request->peer : call->server->node_address;
@@ -192,7 +192,7 @@ enum http_outcome consul_register(struct http_call *call)
     return out;
 }
 
-/* ── checks of a service that is there ── */
+/* ── adding and removing checks of a registered instance ── */
 
 static enum http_outcome resubmit(struct http_call *call, const struct instance *i, json_t *check, int without)
 {
@@ -210,11 +210,11 @@ static enum http_outcome resubmit(struct http_call *call, const struct instance 
     return out;
 }
 
-/* Its CheckID is its name, unless it has one. */
+/* Uses the check's name as its CheckID if the request has none. */
 static json_t *name_check(json_t *json, const char *name)
 {
     if (consul_member(json, "checkid") == NULL && consul_member(json, "id") == NULL)
-        (void)json_object_set_new(json, "CheckID", json_string(name)); /* without memory it is called by its number */
+        (void)json_object_set_new(json, "CheckID", json_string(name)); /* if out of memory, the default ID applies */
     return json;
 }
 
@@ -249,7 +249,7 @@ enum http_outcome consul_check_deregister(struct http_call *call)
     if (is_answered(call))
         return go_on(call);
     const struct instance *i = http_ids_check(call->server->ids, call->args[0], &check);
-    if (i == NULL || check >= i->desc->n_checks) /* one of its [service NAME] section stays */
+    if (i == NULL || check >= i->desc->n_checks) /* checks from a [service NAME] section cannot be removed */
         return consul_done(call, false);
     return resubmit(call, i, NULL, check);
 }

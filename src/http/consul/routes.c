@@ -1,5 +1,5 @@
-/* Consul's paths. The rows are looked through in their order, so the busiest come first. Where a row takes GET for a
- * write it is for clients of Consul before 1.0. */
+/* Routes of the Consul-compatible API. The table is searched in order, so the busiest routes come first. WRITE_OLD
+ * routes also accept GET, for clients written before Consul 1.0. */
 #include "http/consul/consul.h"
 #include "http/routes.h"
 

@@ -1,12 +1,12 @@
-/* What Consul's clients ask to learn whom they talk to. Here each server answers for itself. */
+/* Consul's agent and cluster status endpoints. Each server reports itself as the leader and only member. */
 #include "http/consul/consul.h"
 
 #include <stdio.h>
 
-/* of Consul's servers, and of their gossip: clients only want to see that there is a leader */
+/* Consul's default Raft and gossip ports. They are placeholders: clients only check that a leader exists. */
 #define RAFT_PORT      8300
 #define SERF_PORT      8301
-#define CONSUL_VERSION "1.10.12" /* whose interface this is */
+#define CONSUL_VERSION "1.10.12" /* the release whose API is emulated */
 
 static void address(const struct http_call *call, char out[ADDRESS_TEXT_MAX + 8])
 {
@@ -48,7 +48,7 @@ static void member(struct json *j, const char *key, const struct http_server *s)
     json_text(j, "dc", CONSUL_DATACENTER);
     json_text(j, "role", "consul");
     json_close(j, '}');
-    json_uint(j, "Status", 1); /* alive */
+    json_uint(j, "Status", 1); /* Serf's code for "alive" */
     json_uint(j, "ProtocolMin", 1);
     json_uint(j, "ProtocolMax", 5);
     json_uint(j, "ProtocolCur", 2);

@@ -1,5 +1,5 @@
-/* Pieces of JSON with the keys, order and types that Consul 1.10 writes. What this registry does not have (proxies,
- * network segments, indexes of creation) is there with the value that a plain Consul has. */
+/* Writes JSON with the keys, order and types of Consul 1.10. Fields that rollcall does not support (proxies, network
+ * segments, creation indexes) get the values of a default Consul installation. */
 #include "http/consul/consul.h"
 
 #include <inttypes.h>
@@ -9,7 +9,7 @@
 #include "base/hash.h"
 #include "http/cache.h"
 
-/* ── the head ── */
+/* ── response headers and indexes ── */
 
 bool consul_begin(struct http_call *call, uint64_t revision, struct json *j)
 {
@@ -33,7 +33,7 @@ enum http_outcome consul_list(struct http_call *call, uint64_t index, const stru
     return consul_begin(call, index, &ignored) ? http_list(call, kind) : HTTP_REPLIED;
 }
 
-/* The guard begins with a change of an instance, and may end without one. */
+/* Protection mode starts with a new revision but can end without one, so the low bit of the index marks its end. */
 static uint64_t index_of(uint64_t revision, bool is_guarded)
 {
     return 2 * revision + !is_guarded;
@@ -87,7 +87,7 @@ enum check_status consul_instance_status(const struct instance *i)
 
 /* ── nodes ── */
 
-/* On a node that only the catalog was told of. */
+/* Returns true if catalog/register placed the instance on a node that has no agent. */
 static bool is_external(const struct instance *i)
 {
     return i != NULL && description_meta(i->desc, META_NODE) != NULL;
@@ -169,7 +169,6 @@ void consul_tags(struct json *j, const char *key, const struct instance *i)
     json_close(j, ']');
 }
 
-/* The first address: Consul has one. */
 char *consul_address(const struct instance *i, char out[ADDRESS_TEXT_MAX])
 {
     return description_target(i->desc, NULL, out);

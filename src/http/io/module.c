@@ -18,7 +18,7 @@
 #include "notify/io/module.h"
 #include "sys/secret.h"
 
-#define FILE_MAX (1024 * 1024) /* bytes of a PEM or token file */
+#define FILE_MAX (1024 * 1024) /* maximum size of a PEM or token file, in bytes */
 
 struct http_state {
     struct module_env *env;
@@ -90,7 +90,7 @@ static int listen_to(struct http_state *s, const struct socket_list *list, bool 
     return rc;
 }
 
-/* Where other machines find this one, as far as the configuration knows. */
+/* Chooses the advertised address: services_address, else a specific non-loopback listener, else 127.0.0.1. */
 static void set_address(struct http_state *s)
 {
     const struct config *c = s->env->config;

@@ -1,13 +1,12 @@
-/* The library on our loop: it has an epoll of its own, whose descriptor is watched like a socket; MHD_run does what is
- * due there.
+/* Runs libmicrohttpd in the control thread's event loop, which watches the library's epoll descriptor and calls MHD_run
+ * when it is readable.
  *
- * A turn: requests run as they come; what they ask of the core is answered by core_turn; httpd_flush then wakes who
- * waits for what has changed, and lets the library send. Nobody may keep the others waiting: the requests of a turn,
- * and the wakes, have RUN_MS; what is left over then runs in the next turn, because httpd_next_ms says that there is
- * work.
+ * In each iteration, requests run as they arrive, core_turn processes their events, and httpd_flush wakes the requests
+ * that wait for a change and sends the responses. The work is limited to RUN_MS to avoid starving other modules. If any
+ * remains, httpd_next_ms schedules another iteration immediately.
  *
- * Listeners are ours (server_peer.c): so there are many, limits have answers, and one library serves Unix sockets, TCP
- * and TLS. */
+ * The server accepts connections itself (server_peer.c). This allows several listeners for Unix sockets, TCP and TLS,
+ * and an error response when a connection limit is reached. */
 #include "config.h" /* _GNU_SOURCE */
 
 #include "http/io/server.h"
@@ -21,8 +20,8 @@
 #include "notify/io/module.h"
 #include "sys/random.h"
 
-#define RUN_MS       10    /* requests and wakes of a turn: what else is due waits for no longer */
-#define MEMORY_LIMIT 12288 /* of the library, for each connection: the head of a request must fit */
+#define RUN_MS       10    /* time budget for new and woken requests per event loop iteration */
+#define MEMORY_LIMIT 12288 /* libmicrohttpd's buffer per connection, in bytes; the request headers must fit */
 
 bool httpd_is_over(struct httpd *h)
 {
@@ -35,7 +34,7 @@ bool httpd_is_over(struct httpd *h)
     return core_is_full(h->core) || clock_mono_ms() - h->busy_since_ms >= RUN_MS;
 }
 
-/* ── the library ── */
+/* ── libmicrohttpd ── */
 
 static void run(struct httpd *h)
 {
@@ -45,7 +44,7 @@ static void run(struct httpd *h)
             (void)MHD_run(h->daemons[i].mhd);
 }
 
-/* Has it work that its epoll does not tell of? */
+/* Returns true if libmicrohttpd has pending work that its epoll descriptor does not signal. */
 static bool has_more(const struct httpd *h)
 {
     for (int i = 0; i < N_DAEMONS; i++) {
@@ -93,7 +92,7 @@ int httpd_listen(struct httpd *h, int fd, bool is_tls)
     return listeners_add(&h->listeners, fd, is_tls ? DAEMON_TLS : DAEMON_PLAIN);
 }
 
-/* ── the core ── */
+/* ── results and changes from the core ── */
 
 static void on_reply(void *arg, const struct effect *reply)
 {
@@ -115,9 +114,9 @@ void httpd_change(struct httpd *h, const struct effect *x)
     http_waiters_changed(&h->waiters, label_fold(x->u.change.service->name, folded), is_catalog);
 }
 
-/* ── turns ── */
+/* ── event loop iteration ── */
 
-/* Requests that found no time, then those who wait for what has changed. */
+/* Runs queued requests, then woken waiters, until the time budget is exhausted. */
 static void work(struct httpd *h)
 {
     struct http_waiter *w;
@@ -149,7 +148,7 @@ uint64_t httpd_next_ms(const struct httpd *h)
     return a < b ? a : b;
 }
 
-/* ── pause and end ── */
+/* ── pause and shutdown ── */
 
 void httpd_pause(struct httpd *h, bool is_paused)
 {
@@ -169,7 +168,7 @@ void httpd_finish(struct httpd *h)
         exchange_finish(exchange);
 }
 
-/* ── life ── */
+/* ── lifecycle ── */
 
 int httpd_new(struct module_env *env, const char *address, const struct httpd_tls *tls, struct httpd **out,
               struct err *e)
@@ -218,7 +217,7 @@ int httpd_new(struct module_env *env, const char *address, const struct httpd_tl
         return err_set(e, rc, "http: %s",
                        rc == ERR_BADARG ? "cannot load the TLS certificate and key" : err_meaning(rc));
     }
-    h->last_id = core_add_reply_handler(env->core, on_reply, h); /* request IDs count up from the tag */
+    h->last_id = core_add_reply_handler(env->core, on_reply, h); /* returns the base for this module's request IDs */
     *out = h;
     return 0;
 }
@@ -229,7 +228,7 @@ void httpd_free(struct httpd *h)
         return;
     listeners_fini(&h->listeners);
     LIST_FOR_EACH (struct exchange, exchange, &h->exchanges, link)
-        exchange_drop(exchange); /* the library does not stop while one sleeps */
+        exchange_drop(exchange); /* MHD cannot stop with suspended connections */
     for (int i = 0; i < N_DAEMONS; i++) {
         if (h->daemons[i].mhd != NULL) {
             ev_io_stop(h->loop, &h->daemons[i].io);

@@ -1,12 +1,11 @@
-/* One request: collected, given to its handler, put to sleep while that waits, answered.
+/* An exchange receives one request, runs its handler and sends the response.
  *
- * The library calls exchange_request with the head, then with pieces of the body, then, with nothing more, until a
- * response is queued. An exchange that has to wait is suspended there; who wakes it (a reply of the core, a change, the
- * end of a wait) runs the handler first, and resumes it only when there is something to send.
+ * libmicrohttpd (MHD) calls exchange_request for the headers, for each chunk of the body, and then without data until a
+ * response is queued. If the handler has to wait, the connection is suspended. An event result, a change or a timeout
+ * runs the handler again, and the connection is resumed only when there is output.
  *
- * What can go wrong: a body that is too large (413; at once if its length says so), many large ones at the same time,
- * or many large replies that nobody reads (503), no memory (the connection is closed, or the request gets 500), a peer
- * that goes while it waits (its wait ends, and nobody reads the reply). */
+ * An oversized body gets 413, immediately if Content-Length reveals it. Too much buffered request or response data
+ * causes 503. An allocation failure causes 500 or closes the connection. A client disconnect ends the wait. */
 #include "config.h" /* _GNU_SOURCE */
 
 #include <stdlib.h>
@@ -15,15 +14,15 @@
 
 #include "http/io/server_private.h"
 
-#define STREAM_BLOCK  2048                /* of the library, for each stream */
-#define STREAM_BUDGET 16384               /* bytes that a stream writes at once */
-#define BODY_SMALL    16384               /* bytes of a request that are always taken: any registration */
-#define BODIES_MAX    (32 * 1024 * 1024)  /* of all requests in work; beyond it only small ones are taken */
-#define REPLY_SMALL   65536               /* bytes of a reply that is always sent */
-#define SLEEP_MAX_S   3600U               /* of the library; any time that is not 0, which begins when it wakes */
-#define REPLIES_MAX   (128 * 1024 * 1024) /* of all that are not read yet; beyond it only small ones are sent */
+#define STREAM_BLOCK  2048  /* libmicrohttpd's buffer size per stream */
+#define STREAM_BUDGET 16384 /* bytes that a stream generates per pump call */
+#define BODY_SMALL    16384 /* request bodies up to this size are exempt from BODIES_MAX; any registration fits */
+#define BODIES_MAX    (32 * 1024 * 1024)  /* total bytes of buffered request bodies */
+#define REPLY_SMALL   65536               /* responses up to this size are exempt from RESPONSES_MAX */
+#define SLEEP_MAX_S   3600U               /* any nonzero value works; see suspend_until_done */
+#define REPLIES_MAX   (128 * 1024 * 1024) /* total bytes of buffered response bodies */
 
-/* ── waking ── */
+/* ── running and resuming ── */
 
 static void wake(struct exchange *x)
 {
@@ -40,7 +39,7 @@ static void finish(struct exchange *x)
     wake(x);
 }
 
-/* The core may answer within the call, when memory is short. */
+/* Submits the handler's event. If memory is short, the core may deliver the result before core_event returns. */
 static void ask(struct exchange *x)
 {
     struct httpd *h = x->httpd;
@@ -62,7 +61,7 @@ static void wait_for(struct exchange *x, const struct http_wait *wait)
 
 void exchange_run(struct exchange *x, const struct effect *answer, bool is_over)
 {
-    if (x->call.stream != NULL) { /* its reader looks for itself */
+    if (x->call.stream != NULL) { /* read_stream generates the output once the connection resumes */
         x->call.is_over = is_over;
         wake(x);
         return;
@@ -78,7 +77,7 @@ void exchange_run(struct exchange *x, const struct effect *answer, bool is_over)
     case HTTP_WAIT:
         if (x->peer->is_hung_up && !is_over)
             exchange_run(x, NULL, true);
-        else /* also who waits for the next turn, whoever has gone: what is asked for is made between turns */
+        else /* a wait for the next loop iteration must yield even after a disconnect, so that the data can be built */
             wait_for(x, &x->call.wait);
         break;
     }
@@ -86,11 +85,11 @@ void exchange_run(struct exchange *x, const struct effect *answer, bool is_over)
 
 /* ── sending ── */
 
-/* Sleeps until there is more to send: a change, or only the next turn. */
+/* Suspends a stream until its wait ends or, after HTTP_PUMP_MORE, until the next event loop iteration. */
 static ssize_t rest(struct exchange *x, enum http_pump pumped)
 {
     const struct http_wait next_turn = {.topic = TOPIC_ALL, .until_ms = x->httpd->server.time->now_ms};
-    buf_fini(&x->body); /* thousands may rest */
+    buf_fini(&x->body); /* free the buffer, because thousands of streams may be idle */
     if (http_waiters_add(&x->httpd->waiters, &x->waiter,
                          pumped == HTTP_PUMP_MORE ? &next_turn : &x->call.stream->wait) != 0)
         return MHD_CONTENT_READER_END_WITH_ERROR;
@@ -99,7 +98,7 @@ static ssize_t rest(struct exchange *x, enum http_pump pumped)
     return 0;
 }
 
-/* The library asks for more of a stream. */
+/* libmicrohttpd callback that supplies the next chunk of a streamed body. */
 static ssize_t read_stream(void *arg, uint64_t pos, char *out, size_t max)
 {
     struct exchange *x = arg;
@@ -127,7 +126,7 @@ static void free_sent(void *response)
     MHD_destroy_response(response);
 }
 
-/* The bytes stay the reply's, which lives until exchange_completed. */
+/* The MHD response borrows the body from call.response, which lives until exchange_completed. */
 static struct MHD_Response *make_response(struct exchange *x)
 {
     struct http_reply *r = x->call.reply;
@@ -162,7 +161,7 @@ static enum MHD_Result send_reply(struct exchange *x)
         r = x->call.reply;
     }
     if (r == NULL || r->body.failed)
-        return MHD_NO; /* no memory: the connection is closed */
+        return MHD_NO; /* out of memory; close the connection */
     struct MHD_Response *response = r->sent != NULL ? r->sent : make_response(x);
     if (response == NULL)
         return MHD_NO;
@@ -170,7 +169,7 @@ static enum MHD_Result send_reply(struct exchange *x)
     if (x->call.stream != NULL) {
         x->is_streaming = true;
         x->httpd->counts.streams++;
-        buf_reset(&x->body); /* from now on what is to be sent */
+        buf_reset(&x->body); /* reuse the request buffer for the stream's output */
     }
     return MHD_queue_response(x->connection, r->status, response);
 }
@@ -214,7 +213,7 @@ static enum http_method method_of(const char *name)
     return HTTP_OTHER;
 }
 
-struct said { /* how often, in the head */
+struct said { /* occurrences of headers that must be unique in a request */
     unsigned length, host;
 };
 
@@ -281,8 +280,8 @@ void exchange_begin(struct exchange *x)
     finish(x);
 }
 
-/* By its head and its size alone. A length or a host that is said twice is refused because a proxy between may go by
- * the other one, and then sees other requests than we do (RFC 9112, 3.2 and 6.3). */
+/* Sets an error response and returns true if the headers or the body size are unacceptable. Duplicate length or Host
+ * headers allow request smuggling, because a proxy may use the other value (RFC 9112, 3.2 and 6.3). */
 static bool is_refused(struct exchange *x)
 {
     if (x->is_ambiguous)
@@ -294,8 +293,8 @@ static bool is_refused(struct exchange *x)
     return x->is_ambiguous || x->is_too_large || x->is_one_too_many;
 }
 
-/* When it wakes the library reads first, and closes the connection if the peer sends nothing more, though it still
- * reads. Only of those with a time limit of their own it asks for the reply before, so it has one until then. */
+/* On resume, libmicrohttpd normally reads first and closes a half-closed connection before the response is sent. It
+ * fetches the response first only if the connection has its own timeout, so set one until then. */
 static void sleep_until_done(struct exchange *x)
 {
     x->is_asleep = x->has_slept = true;
@@ -337,7 +336,7 @@ enum MHD_Result exchange_request(void *httpd, struct MHD_Connection *connection,
     return MHD_YES;
 }
 
-/* It waits for nothing any more. */
+/* Removes the exchange from the waiters, the run queue and the pending events. */
 static void forget(struct exchange *x)
 {
     http_waiters_remove(&x->httpd->waiters, &x->waiter);
@@ -349,11 +348,11 @@ static void forget(struct exchange *x)
 
 void exchange_renew(struct exchange *x)
 {
-    bool is_sent = x->is_done && x->call.stream == NULL; /* or about to be */
+    bool is_sent = x->is_done && x->call.stream == NULL; /* includes a response that is about to be sent */
     if (is_sent || x->call.route == NULL || http_call_renew(&x->call))
         return;
     if (x->id != 0)
-        return; /* what the core has begun is done, and its reply says so; further steps ask for the right again */
+        return; /* a submitted event completes and reports its result; later steps check permissions again */
     x->is_stream_over = true;
     forget(x);
     finish(x);

@@ -1,11 +1,11 @@
-/* Connections: who may have one, and what ends one that the library would keep.
+/* Connection limits, request timeouts and disconnect detection.
  *
- * The library notices neither a peer that sends a byte now and then for ever, nor one that has gone while its request
- * waits. So each connection has a deadline for its next whole request, and all are in an epoll of their own that tells
- * of nothing but their end. To end one its socket is shut down; the library then closes it as it does any other.
+ * libmicrohttpd detects neither a client that trickles bytes indefinitely nor one that disconnects while its request is
+ * suspended. Each connection therefore has a deadline for its next complete request, and a separate epoll set reports
+ * disconnects. To end a connection, the server shuts the socket down and lets the library close it.
  *
- * What can go wrong: too many connections, in all or from one address (429, and closed), no more descriptors (the spare
- * one is given up to say so), no memory (closed). */
+ * A connection over the total or per-address limit gets 429. If file descriptors run out, a reserved one is used to
+ * send 503. An allocation failure closes the connection. */
 #include "config.h" /* _GNU_SOURCE */
 
 #include <netinet/in.h>
@@ -21,8 +21,8 @@
 #include "net/sockopt.h"
 
 #define HANGUPS_PER_TURN 256
-#define HUNG_UP_MS       1000  /* what a peer sent before it hung up has been read by then */
-#define UNSENT_MAX_MS    60000 /* a peer that takes nothing for so long is gone */
+#define HUNG_UP_MS       1000  /* time allowed for reading the data that a client sent before disconnecting */
+#define UNSENT_MAX_MS    60000 /* TCP_USER_TIMEOUT: drop a client that accepts no data for this long */
 
 #define REFUSAL(status, text, len)                                                                                     \
     "HTTP/1.1 " status "\r\nContent-Type: text/plain; charset=utf-8\r\nConnection: close\r\nContent-Length: " len      \
@@ -33,7 +33,7 @@ static const char no_descriptor[] = REFUSAL("503 Service Unavailable", "no more 
 
 /* ── addresses ── */
 
-/* False: a Unix socket has none. */
+/* Extracts the IP address. Returns false for a Unix socket. */
 static bool address_of(const struct sockaddr_storage *from, uint8_t out[16])
 {
     memset(out, 0, 16);
@@ -44,7 +44,7 @@ static bool address_of(const struct sockaddr_storage *from, uint8_t out[16])
     return from->ss_family == AF_INET || from->ss_family == AF_INET6;
 }
 
-/* Both ends have the same address: this machine. */
+/* Returns true if the client is on this machine: it uses a loopback address or the socket's own address. */
 static bool is_here(int fd, const struct sockaddr_storage *from, const uint8_t address[16])
 {
     struct sockaddr_storage own = {.ss_family = AF_UNIX};
@@ -62,7 +62,7 @@ static struct httpd_source *source_find(struct httpd *h, const uint8_t address[1
     return NULL;
 }
 
-/* Counts one more; NULL: no memory, it is not counted. */
+/* Increments the connection count of an address. Returns NULL without counting if out of memory. */
 static struct httpd_source *source_enter(struct httpd *h, const uint8_t address[16])
 {
     uint64_t hash = hash_bytes(address, 16, h->key);
@@ -89,7 +89,7 @@ static void source_leave(struct httpd *h, struct httpd_source *s)
 static void refuse(struct httpd *h, int fd, bool is_tls, const char *why)
 {
     char early[2048];
-    /* Bytes that came with the connection are taken first: closing over them would reset it before it is read. */
+    /* Read pending input first. Closing with unread data would reset the connection and discard the response. */
     (void)!recv(fd, early, sizeof(early), MSG_DONTWAIT);
     if (!is_tls)
         (void)!send(fd, why, strlen(why), MSG_NOSIGNAL | MSG_DONTWAIT);
@@ -117,17 +117,17 @@ void peer_accepted(void *httpd, int fd, const struct sockaddr_storage *from, soc
     struct httpd *h = httpd;
     const unsigned unsent = UNSENT_MAX_MS;
     tune_connection(fd);
-    /* likewise harmless on a Unix socket */
+    /* This fails harmlessly on a Unix socket. */
     (void)setsockopt(fd, IPPROTO_TCP, TCP_USER_TIMEOUT, &unsent, sizeof(unsent));
     h->must_run = true;
     if (is_full(h, from))
         refuse(h, fd, daemon == DAEMON_TLS, too_many);
     else
-        /* closes it if it fails */
+        /* MHD_add_connection closes the socket on failure */
         (void)MHD_add_connection(h->daemons[daemon].mhd, fd, (const struct sockaddr *)from, len);
 }
 
-/* ── life ── */
+/* ── connection lifecycle ── */
 
 void peer_await(struct http_connection *p)
 {
@@ -155,7 +155,7 @@ static void start(struct httpd *h, struct MHD_Connection *connection, void **pee
             inet_ntop(from.ss_family, address, p->address, sizeof(p->address));
     }
     struct epoll_event ev = {.events = EPOLLRDHUP | EPOLLET, .data.ptr = p};
-    (void)epoll_ctl(h->hangups, EPOLL_CTL_ADD, fd, &ev); /* without it its end is noticed when something is sent */
+    (void)epoll_ctl(h->hangups, EPOLL_CTL_ADD, fd, &ev); /* on failure, the next send detects a disconnect */
     h->counts.accepted++;
     h->counts.open++;
     *peer = p;
@@ -179,18 +179,19 @@ void peer_notify(void *httpd, struct MHD_Connection *connection, void **peer, en
 
 void peers_expire(struct httpd *h)
 {
-    uint64_t until_ms = h->server.time->now_ms + (h->is_finishing ? h->config->idle_ms + HUNG_UP_MS : 0); /* all */
+    /* During shutdown, look far enough ahead to expire every deadline. */
+    uint64_t until_ms = h->server.time->now_ms + (h->is_finishing ? h->config->idle_ms + HUNG_UP_MS : 0);
     struct wheel_entry *e;
     while ((e = wheel_pop(&h->deadlines, until_ms)) != NULL) {
         struct http_connection *p = CONTAINER_OF(e, struct http_connection, deadline);
-        h->counts.slow += p->exchange != NULL && !p->is_hung_up; /* the others are only idle, or gone */
+        h->counts.slow += p->exchange != NULL && !p->is_hung_up; /* excludes idle and disconnected clients */
         (void)shutdown(p->fd, SHUT_RDWR);
         h->must_run = true;
     }
 }
 
-/* Who waits for a change gets what there is: it may have closed one direction only. Of whom half a request is there the
- * library may have heard all at once, the end with the data, and look no more. */
+/* A blocking query is answered immediately, because the client may only have half-closed. An incomplete request gets a
+ * short deadline, because libmicrohttpd may miss an EOF that arrives together with data. */
 static void on_hangup(struct ev_loop *loop, ev_io *io, int events)
 {
     struct httpd *h = CONTAINER_OF(io, struct httpd, on_hangup);

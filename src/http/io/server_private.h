@@ -1,5 +1,4 @@
-/* Shared by server.c (loop, listeners, connections) and server_exchange.c (a request and its reply). Nobody else
- * includes this. */
+/* Internals shared by the server*.c files in this directory. */
 #ifndef HTTP_IO_SERVER_PRIVATE_H
 #define HTTP_IO_SERVER_PRIVATE_H
 
@@ -21,31 +20,31 @@
 enum { DAEMON_PLAIN, DAEMON_TLS, N_DAEMONS };
 
 struct httpd_daemon {
-    struct MHD_Daemon *mhd; /* NULL: not wanted */
-    ev_io io;               /* its epoll descriptor */
+    struct MHD_Daemon *mhd; /* NULL if this daemon is not in use */
+    ev_io io;               /* watches the daemon's epoll descriptor */
     struct httpd *httpd;
 };
 
-/* Connections from one address. */
+/* Number of open connections from one client address. */
 struct httpd_source {
     struct map_node node;
     uint8_t address[16];
     uint32_t n;
 };
 
-/* A connection, from the library's first word of it to its last. */
+/* A client connection. It exists between libmicrohttpd's start and close notifications. */
 struct http_connection {
     struct httpd *httpd;
     int fd;
-    struct wheel_entry deadline;    /* armed while a request is awaited */
-    struct httpd_source *source;    /* NULL: not counted */
-    char address[INET6_ADDRSTRLEN]; /* of another machine; "": this one */
+    struct wheel_entry deadline;    /* request timeout; armed until a complete request arrives */
+    struct httpd_source *source;    /* per-address connection counter, or NULL if not counted */
+    char address[INET6_ADDRSTRLEN]; /* the client's IP address, or "" if the client is on this machine */
     struct exchange *exchange;      /* the request that is being answered */
-    bool is_known;                  /* its certificate is good, or it needs none */
-    bool is_hung_up;                /* the peer sends nothing more, and has probably gone */
+    bool is_known;                  /* the client certificate is valid or not required */
+    bool is_hung_up;                /* the client has closed at least its sending side */
 };
 
-/* A request and its reply. */
+/* A request and its response. */
 struct exchange {
     struct httpd *httpd;
     struct http_connection *peer;
@@ -53,18 +52,18 @@ struct exchange {
     struct http_request request;
     struct http_call call;
     struct http_waiter waiter;
-    struct map_node node; /* in httpd->asked, while the core has its event */
+    struct map_node node; /* in httpd->pending while the core processes the event */
     struct list link;     /* in httpd->exchanges */
-    struct list later;    /* in httpd->later: to run when there is time */
-    uint64_t id;          /* of that event; 0: none */
-    struct buf body;      /* of the request; then, of a stream, what is still to be sent */
+    struct list later;    /* in httpd->run_queue if the server was busy or paused */
+    uint64_t id;          /* request ID of the pending core event, or 0 */
+    struct buf body;      /* the request body; later a stream's unsent output */
     char *target;
-    bool has_begun;    /* the whole request was here */
-    bool is_done;      /* call.reply is to be sent; NULL: there was no memory for it */
-    bool is_asleep;    /* suspended in the library */
-    bool has_slept;    /* and had to wait for its reply */
-    bool is_streaming; /* its head is on the way, and counted */
-    size_t held;       /* bytes of the request's body, counted in httpd->bodies */
+    bool has_begun;    /* the complete request has been received */
+    bool is_done;      /* call.response is ready to send, or is NULL if out of memory */
+    bool is_asleep;    /* suspended with MHD_suspend_connection */
+    bool has_slept;    /* suspend_until_done has set a connection timeout */
+    bool is_streaming; /* the stream's headers are queued, and counts.streams includes it */
+    size_t held;       /* size of the request body, included in httpd->request_bytes */
     bool is_ambiguous, is_too_large, is_one_too_many, is_stream_over;
 };
 
@@ -75,53 +74,57 @@ struct httpd {
     const struct config_http *config;
     struct httpd_counts counts;
     struct httpd_daemon daemons[N_DAEMONS];
-    struct listeners listeners; /* their kind is a daemon's place */
+    struct listeners listeners; /* each listener's `kind` is an index into `daemons` */
     struct http_waiters waiters;
     struct wheel deadlines;
     struct map sources, asked;
     struct list exchanges, later;
     uint64_t last_id, key;
-    size_t bodies, replies; /* bytes of all requests that are not answered yet; of all replies that are kept */
-    uint64_t busy_since_ms; /* clock_mono_ms of the first request of this turn; 0: none yet */
-    int hangups;            /* an epoll of all connections, for their ends alone */
+    size_t bodies, replies; /* total sizes of the buffered bodies */
+    uint64_t busy_since_ms; /* clock_mono_ms at the first request of this loop iteration, or 0 */
+    int hangups;            /* epoll descriptor that reports only client disconnects */
     ev_io on_hangup;
-    bool wants_certificate; /* of clients that come through TLS */
-    bool must_run;          /* something was woken: the library has to look */
+    bool wants_certificate; /* TLS clients must present a certificate */
+    bool must_run;          /* a connection was added, resumed or shut down, so MHD_run is due */
     bool is_paused, is_finishing;
 };
 
 /* server.c */
-/* Has this turn no time for more requests? It has for one. */
+/* Returns true if requests must be queued: the server is paused, the core is full or the time budget is exhausted.
+ * Unless paused, each event loop iteration runs at least one request. */
 bool httpd_is_over(struct httpd *h);
 
-/* server_peer.c: who may connect, and for how long without a request */
+/* server_peer.c: connection limits and timeouts. peers_init returns 0 or ERR_NOMEM. */
 int peers_init(struct httpd *h) MUST_CHECK;
 void peers_fini(struct httpd *h);
+/* Listener callbacks for a new connection, and for one that is rejected for lack of file descriptors. */
 void peer_accepted(void *httpd, int fd, const struct sockaddr_storage *from, socklen_t len, int daemon);
 void peer_refused(void *httpd, int fd, int daemon);
+/* libmicrohttpd callback for the start and the close of a connection. */
 void peer_notify(void *httpd, struct MHD_Connection *connection, void **peer, enum MHD_ConnectionNotificationCode what);
-void peer_await(struct http_connection *p); /* its next whole request, for so long */
-void peers_expire(struct httpd *h);         /* those whose deadline is over */
+void peer_await(struct http_connection *p); /* starts the timeout for the next complete request */
+void peers_expire(struct httpd *h);         /* shuts down connections whose deadline has passed */
 
 /* server_tls.c */
-bool peer_is_private(struct MHD_Connection *connection);                          /* does it come through TLS? */
-bool peer_is_known(struct http_connection *p, struct MHD_Connection *connection); /* may it ask at all? */
+bool peer_is_private(struct MHD_Connection *connection);
+/* Returns false if the connection requires a client certificate and has no valid one. */
+bool peer_is_known(struct http_connection *p, struct MHD_Connection *connection);
 
-/* server_exchange.c: callbacks of the library, and what wakes an exchange */
+/* server_exchange.c: libmicrohttpd callbacks for the start, the data and the end of a request. */
 void *exchange_new(void *httpd, const char *target, struct MHD_Connection *connection);
 enum MHD_Result exchange_request(void *httpd, struct MHD_Connection *connection, const char *url, const char *method,
                                  const char *version, const char *data, size_t *len, void **exchange);
 void exchange_completed(void *httpd, struct MHD_Connection *connection, void **exchange,
                         enum MHD_RequestTerminationCode why);
-/* The whole request is here, and there is time: the first run. */
+/* Parses and authorizes a complete request, then runs its handler for the first time. */
 void exchange_begin(struct exchange *x);
-/* One run of its handler. `answer`: of the core. */
+/* Runs the handler once. `result` is the core's reply to the previous event, or NULL. */
 void exchange_run(struct exchange *x, const struct effect *answer, bool is_over);
-/* The tokens are others now: who waits and may not any more is told so. */
+/* Call after the tokens change. Ends a waiting request or a stream that is no longer authorized. */
 void exchange_renew(struct exchange *x);
-/* The end of the server: wakes it without a reply. */
+/* Resumes the connection without a response, so that it can be closed at shutdown. */
 void exchange_drop(struct exchange *x);
-/* It waits no more: it is answered with what there is, or, if it has not begun, not at all. */
+/* For graceful shutdown: answers a blocking query with the current data, ends a stream, or drops a queued request. */
 void exchange_finish(struct exchange *x);
 
 #endif

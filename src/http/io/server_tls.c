@@ -1,5 +1,4 @@
-/* Clients' certificates. The library asks for one where [http] tls_client_ca is set, but leaves it to us to look at it.
- */
+/* Verifies client certificates. libmicrohttpd requests one if [http] tls_client_ca is set, but does not verify it. */
 #include "config.h" /* _GNU_SOURCE */
 
 #include <gnutls/gnutls.h>

@@ -14,8 +14,8 @@
 #include "sys/random.h"
 #include "sys/secret.h"
 
-#define HISTORY              1000 /* alert events */
-#define SELF_CHECK_MS        100  /* minimum interval */
+#define HISTORY              1000 /* number of alert events kept in memory */
+#define SELF_CHECK_MS        100  /* minimum interval between self-checks */
 #define CERTIFICATE_CHECK_MS (12 * 3600 * 1000)
 #define EXPIRY_WARNING_US    (UINT64_C(14) * 24 * 3600 * 1000000) /* automatic renewal happens earlier than this */
 
@@ -31,8 +31,9 @@ static void on_send(void *arg, const struct config_notify *to, const struct noti
 static void on_keep(void *arg, const char *key, const void *value, size_t len)
 {
     struct alerting *n = arg;
-    if (n->env->store_vtable->keep(n->env->store, key, value, len) == 0) /* a failure may repeat a notification */
-        turn_wake(n->env->turn); /* a store writes what it has when it is polled */
+    /* Errors are ignored: at worst, a notification is repeated after a restart. */
+    if (n->env->store_vtable->keep(n->env->store, key, value, len) == 0)
+        turn_wake(n->env->turn); /* the store writes queued values only when the event loop polls it */
 }
 
 static unsigned on_minute(void *arg, uint64_t wall_us)
@@ -64,7 +65,7 @@ static void on_sent(void *arg, const struct notifier_result *r)
 
 static int gather(void *arg, const char *key, const void *value, size_t len)
 {
-    return kept_set(arg, key, value, len); /* one that comes again replaces the former */
+    return kept_set(arg, key, value, len); /* a repeated key overwrites the earlier value */
 }
 
 static int by_key(const void *a, const void *b)
@@ -131,7 +132,7 @@ void alerting_check_certificate(struct alerting *n, const char *subject, uint64_
     alerting_report(n, &c);
 }
 
-/* The cluster module checks a shared store. */
+/* Raises an alert while the local store is failing. A shared store is checked by the cluster module instead. */
 static void check_local_store(struct alerting *n)
 {
     struct store_status now = {.writes = 0};

@@ -19,18 +19,18 @@ struct alerting {
     struct notify *notify;
     struct notifiers *notifiers;
 
-    /* Private. Times are monotonic. */
+    /* The remaining members are private to the module. Times are monotonic. */
     struct module_env *env;
     struct history history;
     bool has_begun, is_leader;
-    bool is_check_pending;         /* An iteration has passed since the last self-check. */
+    bool is_check_pending;         /* a self-check was postponed until check_ms */
     uint64_t check_ms;             /* earliest time of the next self-check */
     uint64_t certificate_check_ms; /* time of the next certificate check */
     uint64_t history_ms;           /* time at which the history must be saved again */
     uint64_t seen;                 /* number of the newest alert event that was announced to watchers */
 };
 
-/* Raises an alert about the server itself, or resolves it if c->why is NULL. Repeated calls have no further effect. */
+/* Raises an alert about the server itself, or resolves it if c->reason is NULL. Repeated calls have no effect. */
 void alerting_report(struct alerting *n, const struct condition *c);
 /* Raises an alert if `expiry_us` (wall clock) is less than 14 days away, and resolves it otherwise. Ignores 0. */
 void alerting_check_certificate(struct alerting *n, const char *subject, uint64_t expiry_us);

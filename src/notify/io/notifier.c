@@ -1,12 +1,10 @@
-/* Who is told, and by which way.
+/* Formats a message for the notifier's transport and starts the delivery.
  *
- * The happy path: the message is written in the form that the way needs, and the way is taken; its end comes from the
- * loop, by a timer of 0 s, because what ended must not be freed from within its own callback.
+ * The result is reported from a zero-delay timer, because a transfer must not be freed within its own callback. A
+ * failure includes its cause and, if known, a suggested fix.
  *
- * What can go wrong: all that can with other people's servers and programs; each failure says what it was, and, where
- * that is known, what would be right. The programs called sendmail mostly gain rights when they start (setuid, setgid),
- * which no program of a server in the sandbox can: so the way of mail is SMTP, to this host as well, unless the
- * configuration says otherwise. */
+ * Mail uses SMTP by default, even to the local host: most sendmail programs rely on setuid or setgid, which the sandbox
+ * blocks. */
 #include "config.h" /* _GNU_SOURCE */
 #include "notify/io/notifier.h"
 
@@ -80,7 +78,7 @@ void delivery_end(struct delivery *d, int code, const char *remedy, const char *
 
 /* ── programs ── */
 
-/* Those like sendmail repeat what the mail server has said: "server message: 554 5.7.1 spam". */
+/* Detects a permanent rejection. sendmail-compatible programs print the SMTP reply: "server message: 554 5.7.1". */
 static bool is_refused(const struct program_result *end)
 {
     return (end->status == EX_DATAERR || end->status == EX_UNAVAILABLE) && strstr(end->output, ": 5") != NULL;
@@ -148,7 +146,7 @@ static void run_program(struct delivery *d, const struct notify_message *m)
     free(env);
 }
 
-/* The command of exec, or one like sendmail: its input is the mail, in which a dot ends nothing. */
+/* Prepares the exec or sendmail command. sendmail's -i keeps a line with a single dot from ending the input. */
 static int make_program(struct notifier *n, struct err *e)
 {
     const struct config_notify *c = n->config;
@@ -174,7 +172,7 @@ static int make_program(struct notifier *n, struct err *e)
 
 /* ── syslog ── */
 
-/* As the C library writes it, which would wait for a daemon that is stuck. */
+/* Writes the same header as syslog(3), which is not used because it blocks if the syslog daemon hangs. */
 static void put_syslog_head(const struct notify_message *m, struct buf *out)
 {
     static const int priorities[] = {
@@ -205,7 +203,7 @@ static void send_syslog(struct delivery *d)
 
 /* ── sending ── */
 
-/* Mail for a program ends its lines as this host does. */
+/* Converts CRLF to LF, because sendmail programs expect local line endings. */
 static void end_lines_for_programs(struct buf *mail)
 {
     size_t len = 0;
@@ -264,10 +262,10 @@ bool notifier_is_testing(const struct notifier *n)
     return n->deliveries[true].done != NULL;
 }
 
-/* ── life ── */
+/* ── lifecycle ── */
 
-/* Mail servers ask whether the domain of a sender exists. That of who gets it does; and it is the same on all nodes, on
- * which the mail's id depends. */
+/* The default sender is rollcall@ the first recipient's domain. Mail servers verify that the sender's domain exists,
+ * and the domain must be the same on all nodes because it is part of the Message-ID. */
 static void choose_from(struct notifier *n)
 {
     const struct config_notify *c = n->config;

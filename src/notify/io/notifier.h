@@ -1,11 +1,11 @@
-/* Brings messages to where one [notify NAME] section says: by mail, to a web server, to a program, to syslog.
+/* Delivers messages for one [notify NAME] section, by mail, webhook, program or syslog.
  *
- *     notifier_send ─┬► notifier_transfer ─► curl_loop ─┐   mail to a server, webhook
- *                    ├► program ────────────────────────┼► done, from the loop
- *                    └► a datagram ─────────────────────┘   syslog
+ *     notifier_send ─┬► transfer_start ─► curl_loop ─┐   SMTP, webhook
+ *                    ├► program ─────────────────────┼► done, called from the event loop
+ *                    └► datagram ────────────────────┘   syslog
  *
- * Nothing waits: names are looked up by libcurl's threads, programs are children, a full socket is a failure. Each
- * message is tried once; whoever sends it tries again. Control thread only. */
+ * Nothing blocks: libcurl resolves names in threads, programs run as child processes, and a full syslog socket counts
+ * as a failure. Each message is attempted once; the caller handles retries. Control thread only. */
 #ifndef NOTIFY_IO_NOTIFIER_H
 #define NOTIFY_IO_NOTIFIER_H
 
@@ -19,36 +19,36 @@
 struct notifier;
 
 struct notifier_result {
-    const char *notifier;   /* the name of its section */
-    uint64_t message;       /* its id */
-    int code;               /* 0: delivered; ERR_IO: not now; ERR_BADARG: refused, as it will be again */
-    uint32_t retry_after_s; /* how long the receiver wants to be left alone; 0: it did not say */
+    const char *notifier;   /* NAME of the [notify NAME] section */
+    uint64_t message;       /* message ID */
+    int code;               /* 0 if delivered, ERR_IO for a temporary failure, ERR_BADARG for a permanent rejection */
+    uint32_t retry_after_s; /* retry delay requested by the receiver, or 0 if none */
     uint32_t took_ms;
-    const char *why;      /* one line: whom it has reached, or what was wrong */
-    const char *remedy;   /* what would be right; "": nobody knows */
-    const char *exchange; /* all that was said, a line each, without secrets; "": there is no more to tell */
+    const char *why;      /* one line: the recipients on success, or else the error */
+    const char *remedy;   /* suggested fix, or "" if none is known */
+    const char *exchange; /* protocol dialogue with secrets redacted, or program output; may be "" */
 };
 
-/* Once for each message, from the loop; it must neither send nor free. `r` is valid during the call. */
+/* Called once per message from the event loop. Must not send or free the notifier. `r` is valid during the call. */
 typedef void notifier_done_fn(void *arg, const struct notifier_result *r);
 
-/* `c` outlives it, as does `system`: whom the system trusts, which takes long to read; NULL will do where
- * notifier_asks_system says no. ERR_NOMEM; ERR_BADARG: ca_file is missing or wrong. */
+/* Creates a notifier. Borrows `c` and `system`, the system trust store, which is shared because it is slow to load.
+ * `system` may be NULL unless notifier_needs_system_ca. Returns 0, ERR_NOMEM, or ERR_BADARG for an unusable ca_file. */
 int notifier_new(struct ev_loop *loop, const struct config_notify *c, struct tls *system, struct notifier **out,
                  struct err *e) MUST_CHECK;
 bool notifier_asks_system(const struct config_notify *c);
 const struct config_notify *notifier_config(const struct notifier *n);
-/* Do they lead to the same place by the same way? */
+/* Returns true if both sections have the same destination, transport and credentials. */
 bool notifier_is_same(const struct config_notify *a, const struct config_notify *b);
-/* The same section, read anew. */
+/* Switches to the reloaded section `c`, which must be equivalent according to notifier_is_same. */
 void notifier_reconfigure(struct notifier *n, const struct config_notify *c);
-/* What is on its way is given up: done is called for it, with ERR_IO. NULL is allowed. */
+/* Cancels deliveries in progress, calling their `done` callback with ERR_IO. Accepts NULL. */
 void notifier_free(struct notifier *n);
-/* One message at a time, and beside it one sample (`is_test`). `m` is needed during the call only. */
+/* Starts a delivery. At most one regular and one test message may be in flight. Does not retain `m`. */
 void notifier_send(struct notifier *n, const struct notify_message *m, notifier_done_fn *done, void *arg);
-bool notifier_is_testing(const struct notifier *n); /* a sample is on its way */
+bool notifier_is_testing(const struct notifier *n); /* true while a test message is in flight */
 
-/* Does it start programs? The sandbox has to know before. */
+/* Returns true if the notifier executes programs, which the sandbox must allow in advance. */
 bool notifier_runs_programs(const struct config_notify *c);
 /* Returns the environment for a notifier's program, which describes the message and its most severe event. The caller
  * frees the block. Returns NULL if memory runs out. */

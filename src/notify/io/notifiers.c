@@ -1,7 +1,5 @@
-/* The notifiers of the configuration.
- *
- * What can go wrong: a reload comes while a message is on its way. It goes on, if its section still leads to the same
- * place: nobody is told twice. */
+/* Creates notifiers from the configuration. A reload keeps each notifier whose destination is unchanged, so a message
+ * in flight completes and is not sent twice. */
 #include "config.h" /* _GNU_SOURCE */
 
 #include "notify/io/notifiers.h"
@@ -15,8 +13,8 @@
 
 struct notifiers {
     struct notifiers_parts parts;
-    struct tls *system;    /* owned; NULL: nobody has needed it yet */
-    struct notifier **all; /* owned, `n`; NULL: it has moved */
+    struct tls *system;    /* the system trust store; owned, and NULL until first needed */
+    struct notifier **all; /* owned array of `n`; a reload sets the entries that it reuses to NULL */
     size_t n;
 };
 
@@ -46,7 +44,7 @@ int notifiers_test(struct notifiers *n, const char *name, notifier_done_fn *done
     return 0;
 }
 
-/* ── life ── */
+/* ── lifecycle ── */
 
 static void free_all(struct notifier **all, size_t n)
 {

@@ -1,5 +1,4 @@
-/* A notifier (notify/io/notifier.h) for each section [notify NAME], at the disposal of whoever decides who is told
- * what. */
+/* The set of configured notifiers (notify/io/notifier.h), one for each [notify NAME] section. */
 #ifndef NOTIFY_IO_NOTIFIERS_H
 #define NOTIFY_IO_NOTIFIERS_H
 
@@ -7,22 +6,21 @@
 
 struct notifiers;
 
-struct notifiers_parts { /* borrowed */
+struct notifiers_parts { /* all pointers are borrowed */
     struct ev_loop *loop;
-    const char *sender;     /* node or host */
-    notifier_done_fn *sent; /* once for each message of notifiers_send */
+    const char *sender;     /* node or host name shown in messages */
+    notifier_done_fn *sent; /* called once with the result of each notifiers_send */
     void *arg;
 };
 
-/* ERR_NOMEM. */
+/* Creates an empty set. Returns 0 or ERR_NOMEM. */
 int notifiers_new(const struct notifiers_parts *p, struct notifiers **out) MUST_CHECK;
-/* What is on its way fails, and `sent` hears of it. NULL is allowed. */
+/* Cancels deliveries in progress and reports them to `sent` as failed. Accepts NULL. */
 void notifiers_free(struct notifiers *n);
-/* The sections that hold from now on; `c` outlives them. What is on its way to one that is new or gone fails, as above;
- * who stays where it was goes on. On an error nothing has changed.
- * ERR_NOMEM, ERR_BADARG. */
+/* Applies the sections of `c`, which is borrowed. Deliveries in progress fail if their notifier was removed or its
+ * destination changed; the others continue. Returns 0, ERR_NOMEM or ERR_BADARG. On error, nothing changes. */
 int notifiers_configure(struct notifiers *n, const struct config *c, struct err *e) MUST_CHECK;
-/* One at a time for each. */
+/* Sends a message through the named notifier, which must exist and have no regular message in flight. */
 void notifiers_send(struct notifiers *n, const char *name, const struct notify_message *m);
 /* Sends a test message, and calls `done` once with the result. Returns ERR_BADARG for an unknown name, or ERR_LIMIT if
  * a test is already pending; `done` is not called then. */

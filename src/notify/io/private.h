@@ -1,5 +1,4 @@
-/* Shared by notifier.c, which knows the ways, and transfer.c, which goes those over the network. Nobody else
- * includes this. */
+/* Internal interface between notifier.c, which selects the transport, and transfer.c, which sends over the network. */
 #ifndef NOTIFY_IO_PRIVATE_H
 #define NOTIFY_IO_PRIVATE_H
 
@@ -13,14 +12,14 @@ struct transfer;
 
 struct delivery {
     struct notifier *owner;
-    notifier_done_fn *done; /* NULL: nothing is on its way */
+    notifier_done_fn *done; /* NULL if no delivery is in progress */
     void *arg;
     uint64_t message;
-    char id[NOTIFY_ID_LEN + 1]; /* of the message, as text */
+    char id[NOTIFY_ID_LEN + 1]; /* the message ID as a string */
     struct buf body;
-    struct transfer *transfer; /* owned; NULL: it goes another way */
+    struct transfer *transfer; /* owned; NULL for deliveries by program or syslog */
     uint64_t began_ms;
-    ev_timer ending; /* a zero timer: the result is known */
+    ev_timer ending; /* zero-delay timer that reports the result once it is known */
     int code;
     uint32_t retry_after_s;
     char why[NOTIFIER_WHY_MAX];
@@ -31,20 +30,20 @@ struct delivery {
 struct notifier {
     struct ev_loop *loop;
     const struct config_notify *config;
-    char from[NOTIFIER_FROM_MAX];    /* of mail */
-    struct tls *trust;               /* of ca_file; NULL: there is none */
-    struct tls *system;              /* borrowed */
-    struct program_runner *programs; /* exec, sendmail; else NULL */
+    char from[NOTIFIER_FROM_MAX];    /* sender address for mail */
+    struct tls *trust;               /* trust store loaded from ca_file, or NULL if that is not set */
+    struct tls *system;              /* the system trust store; borrowed */
+    struct program_runner *programs; /* NULL unless the notifier runs an exec or sendmail program */
     struct program program;
-    struct delivery deliveries[2]; /* of a message, and of a sample */
+    struct delivery deliveries[2]; /* [0] for regular messages, [1] for test messages */
 };
 
-/* The result; given, and the delivery freed, from the loop. */
+/* Records the result of a delivery. The event loop later reports it and frees the delivery's resources. */
 void delivery_end(struct delivery *d, int code, const char *remedy, const char *fmt, ...) PRINTF_LIKE(4, 5);
 
-/* ERR_NOMEM. */
+/* Starts an SMTP or webhook delivery. Returns 0 or ERR_NOMEM. */
 int transfer_start(struct delivery *d) MUST_CHECK;
-/* Also one that is on its way. NULL is allowed. */
+/* Frees a transfer, aborting it if it is still running. Accepts NULL. */
 void transfer_free(struct transfer *t);
 
 #endif

@@ -1,11 +1,9 @@
-/* Mail, after the login: a question and a reply at a time, RFC 5321 section 3.3.
+/* The SMTP mail transaction (RFC 5321 section 3.3), which starts after libcurl has connected and authenticated.
  *
- * The happy path: MAIL, RCPT for each recipient, DATA, the message, and the server's word that it has it; then QUIT, to
- * which no reply is awaited.
+ * Commands are sent one at a time: MAIL, RCPT for each recipient, DATA and the message. The reply to the final QUIT is
+ * not awaited. Delivery fails if the server rejects the message or all recipients, times out, or sends too much data.
  *
- * What can go wrong: a server says no, to a recipient or to all of it; it is silent, or says too much. libcurl could
- * send the mail, too, but waits within its own function until the server has looked the message over: for seconds, or
- * minutes. Here nobody waits. */
+ * libcurl could send the mail itself, but it blocks until the server accepts the message, which can take minutes. */
 #include "config.h" /* _GNU_SOURCE */
 
 #include <stdio.h>
@@ -13,12 +11,12 @@
 
 #include "notify/io/transfer.h"
 
-#define MAIL_S      120.  /* a server that looks for spam first takes its time; who gives up too early sends it twice */
-#define REPLIES_MAX 65536 /* bytes */
+#define MAIL_S      120.  /* allows for slow spam filters; a premature timeout would duplicate the mail */
+#define REPLIES_MAX 65536 /* limit on the total size of the server's replies, in bytes */
 
 static void end(struct transfer *t, CURLcode code);
 
-/* ── saying ── */
+/* ── sending commands ── */
 
 static void watch(struct transfer *t, int events)
 {
@@ -54,7 +52,7 @@ static void say(struct transfer *t, const char *command, const char *address)
     send_rest(t);
 }
 
-/* A line that begins with a dot gets another one, section 4.5.2. */
+/* Sends the message body with dot-stuffing (RFC 5321 section 4.5.2). */
 static void say_message(struct transfer *t)
 {
     const struct buf *body = &t->delivery->body;
@@ -73,9 +71,9 @@ static void say_message(struct transfer *t)
     send_rest(t);
 }
 
-/* ── listening ── */
+/* ── handling replies ── */
 
-/* One that is refused does not keep the mail from the others: transfer_on_said has noted it. */
+/* Sends the next RCPT, or DATA after the last one. Rejected recipients, recorded by transfer_on_debug, are skipped. */
 static void ask_next(struct transfer *t)
 {
     const struct config_notify *c = t->delivery->owner->config;
@@ -85,14 +83,14 @@ static void ask_next(struct transfer *t)
         say(t, "RCPT TO", c->to[s->next_to++]);
     } else if (s->n_taken > 0) {
         s->step = SMTP_DATA;
-        t->refusal[0] = '\0'; /* that of a recipient is no reason why the rest fails */
+        t->refusal[0] = '\0'; /* do not report a recipient's rejection as the cause of a later failure */
         say(t, "DATA", NULL);
     } else {
         end(t, CURLE_SEND_ERROR);
     }
 }
 
-/* `kind`: the first digit, section 4.2.1. */
+/* Advances the transaction after a reply. `kind` is the first digit of the reply code (RFC 5321 section 4.2.1). */
 static void follow(struct transfer *t, char kind)
 {
     struct smtp *s = &t->smtp;
@@ -108,7 +106,7 @@ static void follow(struct transfer *t, char kind)
     }
 }
 
-/* The lines that are whole; of a reply in several the last one has no hyphen behind its number. */
+/* Processes the complete lines received. The last line of a multiline reply has no hyphen after the code. */
 static void take_lines(struct transfer *t)
 {
     struct buf *in = &t->smtp.in;
@@ -152,7 +150,7 @@ static void on_late(struct ev_loop *loop, ev_timer *timer, int events)
     end(t, CURLE_OPERATION_TIMEDOUT);
 }
 
-/* ── its beginning and end ── */
+/* ── starting and stopping ── */
 
 void smtp_stop(struct transfer *t)
 {
@@ -176,7 +174,7 @@ void smtp_begin(struct transfer *t)
     struct smtp *s = &t->smtp;
     curl_socket_t fd = CURL_SOCKET_BAD;
     (void)curl_easy_getinfo(t->easy, CURLINFO_ACTIVESOCKET, &fd);
-    (void)curl_easy_setopt(t->easy, CURLOPT_VERBOSE, 0L); /* what is said is noted here */
+    (void)curl_easy_setopt(t->easy, CURLOPT_VERBOSE, 0L); /* from here on, this file writes the transcript */
     if (fd == CURL_SOCKET_BAD) {
         transfer_end_mail(t, CURLE_RECV_ERROR);
         return;

@@ -1,8 +1,7 @@
-/* What is said between a notifier and the servers of others: kept as text for whoever tries a notifier and finds that
- * it does not work, and followed, because a mail server says why in its replies.
+/* Records the dialogue with a mail server or webhook for `rollcall notify test`, and extracts error replies from it.
  *
- * Secrets: the text has neither passwords, nor the path of a webhook, which is all that some rooms need to let anybody
- * in. Servers repeat such things in their errors, so they are looked for in all of it, at the end. */
+ * The transcript must contain neither passwords nor the webhook's path, which some chat services use as the only
+ * credential. Servers may echo these in their errors, so all recorded text is redacted when the transfer ends. */
 #include "config.h" /* _GNU_SOURCE */
 
 #include <openssl/evp.h>
@@ -14,9 +13,9 @@
 
 #include "notify/io/transfer.h"
 
-#define EXCHANGE_MAX 16384 /* bytes of it that are kept */
-#define ANSWER_MAX   4096  /* longer than a secret: half of one would not be found */
-#define SECRET_MIN   4     /* characters; less would be found anywhere */
+#define EXCHANGE_MAX 16384 /* maximum transcript size, in bytes */
+#define ANSWER_MAX   4096  /* bytes of the body kept; exceeds any secret, as a partial one escapes redaction */
+#define SECRET_MIN   4     /* shorter secrets are not redacted, because they would match unrelated text */
 #define HIDDEN       "(hidden)"
 
 void transfer_stop_reading(const struct transfer *t)
@@ -26,9 +25,9 @@ void transfer_stop_reading(const struct transfer *t)
             shutdown(t->sockets[i], SHUT_RD);
 }
 
-/* ── what was said ── */
+/* ── recording ── */
 
-/* Where the name of the header ends that has the password; NULL: it is not there. */
+/* Returns the position just after the header name "Authorization" in the line, or NULL if it does not occur. */
 static const char *find_login(const char *line, size_t len)
 {
     static const char login[] = "authorization";
@@ -38,7 +37,7 @@ static const char *find_login(const char *line, size_t len)
     return NULL;
 }
 
-/* One line of what was sent ('>'), received ('<') or done ('*'). */
+/* Appends a line to the transcript. `mark` is '>' for sent data, '<' for received data and '*' for information. */
 static void note(struct transfer *t, char mark, const char *line, size_t len)
 {
     struct buf *out = &t->delivery->exchange;
@@ -60,7 +59,7 @@ static void keep(char to[REPLY_MAX], const char *line, size_t len)
     (void)snprintf(to, REPLY_MAX, "%.*s", (int)len, line);
 }
 
-/* "550 5.1.1 no such user", to RCPT; of several lines the first one says most */
+/* Records a rejected RCPT, such as "550 5.1.1 no such user". Only the first line of a multiline reply is kept. */
 static void refuse(struct transfer *t)
 {
     const struct config_notify *c = t->delivery->owner->config;
@@ -74,7 +73,7 @@ static void refuse(struct transfer *t)
     }
 }
 
-/* Follows the dialogue with a mail server. */
+/* Examines an SMTP reply to detect the end of authentication and to record errors. */
 static void follow_reply(struct transfer *t, const char *line, size_t len)
 {
     t->is_logging_in = t->is_logging_in && len >= 3 && memcmp(line, "334", 3) == 0;
@@ -134,7 +133,7 @@ void transfer_on_answer(struct transfer *t, const char *data, size_t len)
     buf_append(&t->answer, data, len < room ? len : room);
 }
 
-/* A page for browsers says it much later. */
+/* Uses the first line of the HTTP response body as the error text, unless it is HTML or may contain credentials. */
 static void keep_answer(struct transfer *t)
 {
     const char *text = buf_cstr(&t->answer);
@@ -143,7 +142,7 @@ static void keep_answer(struct transfer *t)
         keep(t->refusal, text, len);
 }
 
-/* In place: what replaces it is no longer. */
+/* Overwrites each occurrence of the secret with asterisks, in place. */
 static void hide_in(char *text, size_t text_len, const char *secret, size_t len)
 {
     char *at = text;
@@ -170,7 +169,7 @@ static void hide_text(struct transfer *t, const char *secret)
         hide(t, secret, strlen(secret));
 }
 
-/* As HTTP has it, which is as good as the password; a server may repeat it. Malloced; NULL: no memory. */
+/* Encodes the HTTP Basic credentials, which a server may echo. The caller frees the result; NULL if out of memory. */
 static char *basic_login(const char *user, const char *password)
 {
     struct buf plain;
@@ -183,7 +182,7 @@ static char *basic_login(const char *user, const char *password)
     return (char *)coded;
 }
 
-/* Without its first character, and as libcurl sends it. */
+/* Redacts the URL's path and query as libcurl sends them (without the fragment), except for the first character. */
 static void hide_path(struct transfer *t, const char *url)
 {
     const char *path = strpbrk(strstr(url, "://") + 3, "/?#");

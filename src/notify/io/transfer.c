@@ -1,14 +1,12 @@
-/* Mail to a server, and webhooks, by libcurl.
+/* SMTP and webhook delivery through libcurl.
  *
- * The happy path: each delivery has a small loop of libcurl's own, on ours; transcript.c listens. For mail libcurl
- * connects, secures the connection and logs in, and smtp.c goes on.
+ * Each delivery has its own libcurl multi handle on the event loop. For mail, libcurl only connects, negotiates TLS and
+ * authenticates; smtp.c does the rest. Errors include the server's last error reply. A rejected recipient does not
+ * prevent delivery to the others.
  *
- * What can go wrong: all of it belongs to others. A mail server says why in its replies, so the last refusal is part of
- * the error. One recipient that is refused does not keep the mail from the others.
- *
- * Nobody may wait here. When libcurl closes a connection that failed before the login it says QUIT and waits for the
- * answer, up to two minutes: so the socket is closed for reading by then, and there is nothing to wait for.
- * Certificates that are trusted are read once (net/tls.h): libcurl would read all of them for each loop, 14 ms. */
+ * This code must not block. When libcurl closes a connection that failed before authentication, it waits up to two
+ * minutes for the reply to QUIT, so the socket is shut down for reading first. CA certificates are loaded once
+ * (net/tls.h), because libcurl would spend 14 ms loading them for each multi handle. */
 #include "config.h" /* _GNU_SOURCE */
 
 #include <openssl/evp.h>
@@ -23,15 +21,15 @@
 #include "net/dial.h"
 #include "notify/io/transfer.h"
 
-#define TIMEOUT_MS  30000L /* for mail until the login */
-#define CONNECT_MS  20000L /* for mail with the greeting */
-#define SECURE_PORT ":465" /* RFC 8314 section 7.3 */
-#define WAIT_MAX_S  600    /* that a server may ask for: nobody is silenced for a day by a proxy */
-#define BODY_MAX    65536  /* bytes of an answer that are read */
+#define TIMEOUT_MS  30000L /* covers a whole webhook request, or SMTP up to authentication */
+#define CONNECT_MS  20000L /* connect timeout; for SMTP it includes the server's greeting */
+#define SECURE_PORT ":465" /* SMTP with implicit TLS (RFC 8314 section 7.3) */
+#define WAIT_MAX_S  600    /* cap on Retry-After, so that a proxy cannot delay alerts for a day */
+#define BODY_MAX    65536  /* maximum bytes read of an HTTP response body */
 
-/* ── the end ── */
+/* ── results ── */
 
-/* "hooks.example.com" */
+/* Extracts the host and optional port, such as "hooks.example.com", from the webhook URL or mail server option. */
 static void host_of(const struct config_notify *c, char out[CONFIG_HOST_MAX + 1])
 {
     const char *at = c->type == CONFIG_NOTIFY_WEBHOOK ? c->url : c->server != NULL ? c->server : "localhost";
@@ -73,7 +71,7 @@ static const char *remedy_of(const struct transfer *t, CURLcode code)
     }
 }
 
-/* A mail server that says no to this mail will do so again; all else may be mended meanwhile. */
+/* Reports a failure. Only an SMTP 5xx rejection of the recipients or the message counts as permanent. */
 static void end_failed(struct transfer *t, CURLcode code)
 {
     char host[CONFIG_HOST_MAX + 1];
@@ -116,7 +114,7 @@ static void end_webhook(struct transfer *t)
     curl_easy_getinfo(t->easy, CURLINFO_RESPONSE_CODE, &status);
     curl_easy_getinfo(t->easy, CURLINFO_RETRY_AFTER, &wait_s);
     wait_s = wait_s < WAIT_MAX_S ? wait_s : WAIT_MAX_S;
-    d->retry_after_s = wait_s > 0 ? (uint32_t)wait_s : 0; /* a date that is over makes it negative */
+    d->retry_after_s = wait_s > 0 ? (uint32_t)wait_s : 0; /* a Retry-After date in the past is negative */
     const char *colon = t->refusal[0] != '\0' ? ": " : "";
     if (status >= 200 && status < 300)
         delivery_end(d, 0, "", "%s", host);
@@ -137,7 +135,7 @@ static void on_done(void *arg, CURL *easy, CURLcode code)
     struct transfer *t = arg;
     t->is_running = false;
     transfer_hide_secrets(t);
-    bool is_cut = code == CURLE_WRITE_ERROR && t->received > BODY_MAX; /* the status has come */
+    bool is_cut = code == CURLE_WRITE_ERROR && t->received > BODY_MAX; /* the HTTP status is still valid */
     if (code != CURLE_OK && !is_cut)
         end_failed(t, code);
     else
@@ -179,7 +177,7 @@ void transfer_free(struct transfer *t)
     free(t);
 }
 
-/* ── the beginning ── */
+/* ── setup ── */
 
 static curl_socket_t open_socket(void *arg, curlsocktype purpose, struct curl_sockaddr *at)
 {
@@ -207,7 +205,7 @@ static size_t take_body(char *data, size_t size, size_t n, void *arg)
     struct transfer *t = arg;
     transfer_on_answer(t, data, size * n);
     t->received += size * n;
-    return t->received > BODY_MAX ? 0 : size * n; /* it is in the exchange */
+    return t->received > BODY_MAX ? 0 : size * n; /* returning 0 aborts the transfer */
 }
 
 static CURLcode lend_trust(CURL *easy, void *ctx, void *arg)
@@ -231,7 +229,7 @@ static bool set_common(struct transfer *t)
            curl_easy_setopt(e, CURLOPT_CLOSESOCKETFUNCTION, close_socket) == CURLE_OK &&
            curl_easy_setopt(e, CURLOPT_CLOSESOCKETDATA, t) == CURLE_OK &&
            curl_easy_setopt(e, CURLOPT_NOSIGNAL, 1L) == CURLE_OK &&
-           curl_easy_setopt(e, CURLOPT_QUICK_EXIT, 1L) == CURLE_OK && /* as for probes: no wait for a look-up */
+           curl_easy_setopt(e, CURLOPT_QUICK_EXIT, 1L) == CURLE_OK && /* do not wait for resolver threads */
            curl_easy_setopt(e, CURLOPT_PROXY, "") == CURLE_OK &&
            curl_easy_setopt(e, CURLOPT_CAINFO, NULL) == CURLE_OK &&
            curl_easy_setopt(e, CURLOPT_CAPATH, NULL) == CURLE_OK &&
@@ -241,7 +239,7 @@ static bool set_common(struct transfer *t)
            curl_easy_setopt(e, CURLOPT_TIMEOUT_MS, TIMEOUT_MS) == CURLE_OK;
 }
 
-/* A server on this host: nobody is in between, and its certificate is seldom one for "localhost". */
+/* Loopback servers skip certificate checks: traffic stays on the host, and certificates rarely name "localhost". */
 static bool is_this_host(const char *host)
 {
     return strncmp(host, "127.", 4) == 0 || strncmp(host, "[::1]", 5) == 0 ||
@@ -279,7 +277,7 @@ static bool add_header(struct transfer *t, const char *text)
     return list != NULL;
 }
 
-/* As GitHub signs its webhooks. */
+/* Adds an HMAC-SHA256 signature of the body, in the format of GitHub's webhooks. */
 static bool add_signature(struct transfer *t, const char *secret)
 {
     const struct buf *body = &t->delivery->body;
@@ -293,7 +291,7 @@ static bool add_signature(struct transfer *t, const char *secret)
     return add_header(t, header);
 }
 
-/* A password without a user is a token. */
+/* A password configured without a user is sent as a bearer token. */
 static bool add_token(struct transfer *t, const char *token)
 {
     struct buf header;
@@ -304,7 +302,7 @@ static bool add_token(struct transfer *t, const char *token)
     return is_added;
 }
 
-/* Matrix wants the message's own name at the end of the path, and takes it once. */
+/* Matrix expects a transaction ID at the end of the path and uses it to drop duplicates, so append the message ID. */
 static bool set_url(struct transfer *t)
 {
     const struct config_notify *c = t->delivery->owner->config;
@@ -328,7 +326,7 @@ static bool set_webhook(struct transfer *t)
            add_header(t, id) && (c->secret == NULL || add_signature(t, c->secret)) &&
            (c->password == NULL || c->user != NULL || add_token(t, c->password)) &&
            curl_easy_setopt(t->easy, CURLOPT_PROTOCOLS_STR, "http,https") == CURLE_OK &&
-           /* or it would not be found where it is to be hidden */
+           /* Redaction searches for the configured path, so libcurl must not normalise it. */
            curl_easy_setopt(t->easy, CURLOPT_PATH_AS_IS, 1L) == CURLE_OK &&
            curl_easy_setopt(t->easy, CURLOPT_HTTP_VERSION, CURL_HTTP_VERSION_1_1) == CURLE_OK &&
            curl_easy_setopt(t->easy, CURLOPT_USERAGENT, PACKAGE_NAME "/" PACKAGE_VERSION) == CURLE_OK &&
@@ -346,7 +344,7 @@ int transfer_start(struct delivery *d)
     struct transfer *t = calloc(1, sizeof(*t));
     if (t == NULL)
         return ERR_NOMEM;
-    d->transfer = t; /* freed with it, also if this fails */
+    d->transfer = t; /* the delivery frees the transfer, even if this function fails */
     t->delivery = d;
     bool is_mail = d->owner->config->type == CONFIG_NOTIFY_MAIL;
     buf_init(&t->smtp.out, 0);

@@ -1,5 +1,4 @@
-/* Shared by transfer.c, which connects, and sends webhooks, smtp.c, which sends mail, and
- * transcript.c, which listens. Nobody else includes this. */
+/* Internal interface between transfer.c (connections and webhooks), smtp.c (mail) and transcript.c (recording). */
 #ifndef NOTIFY_IO_TRANSFER_H
 #define NOTIFY_IO_TRANSFER_H
 
@@ -7,15 +6,15 @@
 
 #include "notify/io/private.h"
 
-#define SOCKETS_MAX 8 /* of one delivery: an address of each family is tried at a time */
+#define SOCKETS_MAX 8 /* sockets per delivery; libcurl tries IPv4 and IPv6 in parallel */
 #define REPLY_MAX   160
 
-struct smtp { /* a mail on its way, after the login */
+struct smtp { /* state of the mail transaction that follows authentication */
     ev_io io;
     ev_timer patience;
-    struct buf out, in; /* still to be sent, of which `sent` bytes are; a line that is not whole yet */
+    struct buf out, in; /* output, of which `sent` bytes are already sent; incomplete input line */
     size_t sent;
-    unsigned next_to, n_taken; /* recipients: the one that is asked for next; those that it takes */
+    unsigned next_to, n_taken; /* index of the next recipient; number of accepted recipients */
     enum { SMTP_FROM, SMTP_TO, SMTP_DATA, SMTP_MESSAGE } step;
 };
 
@@ -25,31 +24,32 @@ struct transfer {
     CURL *easy;
     struct smtp smtp;
     struct curl_slist *headers;
-    int sockets[SOCKETS_MAX]; /* open ones; -1: none */
-    bool is_running;          /* it is part of the loop */
-    bool is_logging_in;       /* what is said is a secret */
-    size_t received;          /* bytes of the body, or of the replies to a mail */
+    int sockets[SOCKETS_MAX]; /* sockets that libcurl has open; unused entries are -1 */
+    bool is_running;          /* the easy handle is attached to `loop` */
+    bool is_logging_in;       /* SMTP AUTH is in progress, so outgoing lines must be redacted */
+    size_t received;          /* bytes received of the HTTP response body or the SMTP replies */
     char error[CURL_ERROR_SIZE];
-    char said[REPLY_MAX];    /* the newest command to a mail server */
-    char refusal[REPLY_MAX]; /* its newest reply that was one; in the end the first line of a web server's answer */
-    struct buf answer;       /* of a web server: what it begins with */
-    uint32_t refused;        /* recipients, a bit each */
-    struct buf refusals;     /* those, each with the reason */
+    char said[REPLY_MAX];    /* the most recent SMTP command */
+    char refusal[REPLY_MAX]; /* latest SMTP error reply, or the first line of the HTTP response body */
+    struct buf answer;       /* the beginning of the HTTP response body */
+    uint32_t refused;        /* bitmask of the recipients that the mail server rejected */
+    struct buf refusals;     /* text listing each rejected recipient with the server's reply */
 };
 
-/* For CURLOPT_DEBUGFUNCTION. */
+/* CURLOPT_DEBUGFUNCTION callback that appends protocol data to the transcript. */
 int transfer_on_said(CURL *easy, curl_infotype type, char *data, size_t len, void *transfer);
-/* What a web server answers. */
+/* Saves the beginning of an HTTP response body for error messages. */
 void transfer_on_answer(struct transfer *t, const char *data, size_t len);
-/* In all that was kept. Once, when the transfer has ended. */
+/* Redacts secrets from the transcript and the error texts. Call once, when the transfer has ended. */
 void transfer_hide_secrets(struct transfer *t);
-/* Nothing that is said from now on is waited for. */
+/* Shuts down the sockets for reading, so that libcurl cannot block waiting for a reply. */
 void transfer_stop_reading(const struct transfer *t);
 
-/* libcurl has logged in. Ends with transfer_end_mail. */
+/* Starts the mail transaction once libcurl has authenticated. The result is passed to transfer_end_mail. */
 void smtp_begin(struct transfer *t);
+/* Stops the transaction's I/O watcher and timer without reporting a result. */
 void smtp_stop(struct transfer *t);
-/* `code`: CURLE_OK, or how it failed; t->error may say more. */
+/* Completes a mail delivery. `code` is CURLE_OK or the failure, for which t->error may hold details. */
 void transfer_end_mail(struct transfer *t, CURLcode code);
 
 #endif

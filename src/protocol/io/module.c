@@ -11,7 +11,7 @@
 
 struct protocol_state {
     struct module_env *env;
-    struct control *control; /* NULL after `stop` */
+    struct control *control; /* NULL once the module has stopped */
     struct command_notifiers notifiers;
 };
 

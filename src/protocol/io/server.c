@@ -1,22 +1,20 @@
-/* The protocol's server side: who may come in, where each connection sits, and what happens at the end of a turn.
+/* Accepts protocol connections, routes replies to them, and flushes them after each event loop iteration.
  *
- * A connection has a seat; a request carries seat, generation and sequence to the core and back, so that a reply finds
- * its connection in O(1) and one for a connection that is gone finds nobody:
+ * Each connection occupies a slot. The request ID passed to the core encodes the slot, its generation and a sequence
+ * number, so a reply finds its connection in O(1), and a reply for a closed connection is dropped:
  *
  *     63    62 61      42 41            24 23           0
- *     [tag: 2] [seat: 20] [generation: 18] [sequence: 24]    never 0, because generations start at 1
+ *     [tag: 2] [slot: 20] [generation: 18] [sequence: 24]    never 0, because generations start at 1
  *
- * The end of a turn: the core has given its replies; each connection with something to do is flushed once. What a flush
- * makes possible (requests that waited, more of a snapshot) is done in another turn, which a zero timer brings about,
- * because the core's turn of this one is over.
+ * Each active connection is flushed once per iteration, after the core has run. Work that a flush unblocks (waiting
+ * requests, more of a snapshot) therefore runs in the next iteration, which a zero-delay timer triggers.
  *
- * Nobody may keep the others waiting: the requests of a turn have RUN_MS, and of writes, most of whose work is done
- * after them, the core takes so many only. What is left over then queues in `resuming`, which is worked off from its
- * front before new bytes are looked at, so each connection has its turn.
+ * For fairness, requests get RUN_MS per iteration. The core also limits the number of writes, because most of their
+ * cost comes later. Connections with requests left over queue in `resuming`, which is served in order before new input.
  *
- * What can go wrong: too many clients, or no more descriptors. Both are told so and closed, which needs a spare
- * descriptor. Who has not given the password makes room for the next one, as idle connections of DNS do: anybody could
- * take all places otherwise. */
+ * When the client limit is reached or file descriptors run out, a new client receives an error and is disconnected; the
+ * latter case uses a spare descriptor. At the client limit, the oldest unauthenticated connection is evicted first, so
+ * that an attacker cannot occupy all slots. */
 #include "config.h" /* _GNU_SOURCE */
 
 #include "protocol/io/server.h"
@@ -33,11 +31,11 @@
 
 #define SEATS_MIN       16
 #define NO_SEAT         UINT32_MAX
-#define RUN_MS          10 /* requests of a turn: what else is due, such as the end of leases, waits for no longer */
+#define RUN_MS          10 /* request time budget per loop iteration; bounds the delay of lease expiry and other work */
 #define SEQ_MASK        ((1ULL << REPLY_SEQ_BITS) - 1)
 #define GENERATION_MASK ((1ULL << GENERATION_BITS) - 1)
 
-/* ── figures ── */
+/* ── metrics ── */
 
 void control_counts(const struct control *c, struct control_counts *out)
 {
@@ -47,7 +45,7 @@ void control_counts(const struct control *c, struct control_counts *out)
     out->watching = c->n_watching;
 }
 
-/* ── seats ── */
+/* ── connection slots ── */
 
 static int more_seats(struct control *c)
 {
@@ -64,7 +62,7 @@ static int more_seats(struct control *c)
     return 0;
 }
 
-/* The connection takes the descriptor unless it fails. */
+/* Creates a connection in a free slot. On success, the connection owns `fd`. */
 static int seat_client(struct control *c, int fd)
 {
     uint32_t seat;
@@ -83,7 +81,7 @@ static int seat_client(struct control *c, int fd)
     return 0;
 }
 
-/* Everything but the core's knowledge of it. */
+/* Frees the connection and its slot without reporting the end of its session to the core. */
 static void leave_seat(struct conn *conn)
 {
     struct control *c = conn->control;
@@ -119,7 +117,7 @@ static void refuse(struct control *c, int fd, const char *why)
 {
     char early[1024];
 
-    /* Bytes that came with the connection are taken first: closing over them would reset it before it is read. */
+    /* Drain pending input first: closing with unread data resets the connection before the client reads the error. */
     (void)!recv(fd, early, sizeof(early), MSG_DONTWAIT);
     (void)!send(fd, why, strlen(why), MSG_NOSIGNAL | MSG_DONTWAIT);
     close(fd);
@@ -149,7 +147,7 @@ int control_listen(struct control *c, int fd)
     return listeners_add(&c->listeners, fd, 0);
 }
 
-/* ── turns ── */
+/* ── event loop iterations ── */
 
 bool control_is_over(struct control *c)
 {
@@ -176,7 +174,7 @@ static void on_again(struct ev_loop *loop, ev_timer *timer, int events)
         conn_resume(CONTAINER_OF(first, struct conn, resuming));
     }
     if (!list_is_empty(&c->resuming))
-        control_again(c); /* those at the front have waited longest and are the first of the next turn */
+        control_again(c); /* the remaining connections keep their order and run first next time */
 }
 
 void control_linger(struct control *c)
@@ -187,7 +185,7 @@ void control_linger(struct control *c)
     ev_timer_start(c->loop, &c->linger);
 }
 
-/* They are in the order of their deadlines. */
+/* Closes the connections whose linger time has expired. The list is ordered by deadline. */
 static void on_linger(struct ev_loop *loop, ev_timer *timer, int events)
 {
     struct control *c = CONTAINER_OF(timer, struct control, linger);
@@ -202,7 +200,7 @@ static void on_linger(struct ev_loop *loop, ev_timer *timer, int events)
     }
 }
 
-/* NULL: it is gone. */
+/* Returns the connection that sent the request, or NULL if it has been closed. */
 static struct conn *find_conn(const struct control *c, uint64_t request)
 {
     uint64_t seat = (request & ~c->request_tag) >> (GENERATION_BITS + REPLY_SEQ_BITS);
@@ -246,7 +244,7 @@ void control_flush(struct control *c)
     c->has_run = c->is_over = false;
     if (list_is_empty(&c->touched))
         return;
-    /* What a flush touches again is for the next turn. */
+    /* Detach the list, so that connections queued again during the flush wait for the next iteration. */
     now = c->touched;
     now.next->prev = now.prev->next = &now;
     list_init(&c->touched);
@@ -257,7 +255,7 @@ void control_flush(struct control *c)
     }
 }
 
-/* ── life ── */
+/* ── lifecycle ── */
 
 int control_new(struct module_env *env, const struct command_notifiers *notifiers, struct control **out)
 {
@@ -332,7 +330,7 @@ void control_pause(struct control *c, bool is_paused)
     listeners_pause(&c->listeners, is_paused);
     for (uint32_t i = 0; !is_paused && i < c->n_seats; i++)
         if (c->seats[i].conn != NULL)
-            conn_touch(c->seats[i].conn); /* the end of the turn finds what waited */
+            conn_touch(c->seats[i].conn); /* the flush resumes requests received during the pause */
     control_again(c);
 }
 

@@ -1,11 +1,9 @@
-/* The rollcall protocol on sockets: listeners, connections, watchers, on the control thread's loop.
+/* The server for the rollcall protocol: listeners, connections and watchers. Control thread only.
  *
- *     readable ──► requests ──► core_event          reply handler, control_changed
- *                                                          │
- *     control_flush, at the end of each turn ◄─────────────┘  one send per connection
+ *     readable ──► requests ──► core_event ──► replies, changes ──► protocol_server_flush (one send per client)
  *
- * The owner calls core_turn and then control_flush in its ev_prepare; when a flush leaves work it sees to another turn
- * itself. Memory is bounded by clients x (line_max + output_max). All calls on the control thread. */
+ * At the end of each event loop iteration, the caller runs core_turn and then protocol_server_flush. If work remains,
+ * the server schedules another iteration itself. Memory is bounded by clients x (line_max + output_max). */
 #ifndef PROTOCOL_IO_SERVER_H
 #define PROTOCOL_IO_SERVER_H
 
@@ -24,41 +22,42 @@
 struct control;
 
 struct control_limits {
-    uint32_t clients;  /* connections; one more is told -LIMIT and closed */
-    size_t line_max;   /* bytes of a request */
-    size_t output_max; /* bytes waiting for a reader; a larger reply is -LIMIT */
+    uint32_t clients;  /* maximum connections; further clients receive -LIMIT and are disconnected */
+    size_t line_max;   /* maximum request size, in bytes */
+    size_t output_max; /* maximum unsent bytes per connection; a larger reply is replaced by -LIMIT */
 };
 
-/* Borrows `env` and `notifiers`. Call control_configure before control_listen. Returns 0 or ERR_NOMEM. */
+/* Borrows `env` and `notifiers`. Configure the server before adding listeners. Returns 0 or ERR_NOMEM. */
 int control_new(struct module_env *env, const struct command_notifiers *notifiers, struct control **out) MUST_CHECK;
-/* Closes all connections; the core is not told, it ends as well. Before core_free. NULL is allowed. */
+/* Closes all connections without reporting closed sessions to the core. Call before core_free. Accepts NULL. */
 void control_free(struct control *c);
-/* Accepts on a listening, non-blocking socket. `fd` stays the caller's, to close after control_free. ERR_NOMEM. */
+/* Adds a non-blocking listening socket, which the caller closes after freeing the server. Returns 0 or ERR_NOMEM. */
 int control_listen(struct control *c, int fd) MUST_CHECK;
-/* On reload. Connections keep what they have; new bounds count from the next request on. */
+/* Applies new settings from the next request on; existing connections stay open. Borrows `registry` and `password`. */
 void control_configure(struct control *c, const struct control_limits *limits, const struct registry_options *registry,
                        const char *password);
 
-/* Is there still something registered that this node does not know of? */
+/* Sets whether the registry is still loading. Commands that read it are rejected meanwhile. */
 void control_set_starting(struct control *c, bool is_starting);
 
-/* While it is paused nobody is accepted, and no request begins; what has come waits. Replies that are owed leave. */
+/* While paused, the server neither accepts connections nor starts requests, but still sends outstanding replies. */
 void control_pause(struct control *c, bool is_paused);
-/* For good, after a pause: connections are closed, each when its replies are sent. Requests that have not begun are not
- * answered. */
+/* Shuts down a paused server: each connection closes once its outstanding replies are sent. Requests that have not
+ * started are discarded. */
 void control_finish(struct control *c);
 
-/* Wakes the watchers; `control` is a struct control. */
+/* Wakes the watchers after a change. `server` is a struct protocol_server. */
 void control_changed(void *control);
-/* The reply to a request that somebody else was given, as command_notifiers.test: writes it by `write`. */
+/* Completes an asynchronous request such as NOTIFY TEST. Calls `write` to encode the reply if the client is
+ * connected. */
 void control_answer(struct control *c, uint64_t request, void (*write)(struct resp_writer *w, const void *arg),
                     const void *arg);
-/* After core_turn. */
+/* Sends pending output. Call after core_turn in each event loop iteration. */
 void control_flush(struct control *c);
 
 struct control_counts {
-    uint64_t accepted, refused, requests, slow_watchers, framing_errors, auth_failures; /* since the start */
-    uint64_t open, watching, max_open;                                                  /* connections now */
+    uint64_t accepted, refused, requests, slow_watchers, framing_errors, auth_failures; /* totals since startup */
+    uint64_t open, watching, max_open; /* current connections, watchers and limit */
 };
 void control_counts(const struct control *c, struct control_counts *out);
 

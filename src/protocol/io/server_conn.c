@@ -1,20 +1,19 @@
 /* One connection of the rollcall protocol.
  *
- * The happy path: bytes come in, whole requests are run out of the read buffer without a copy, writes become events of
- * the core, their replies arrive at the end of the turn, and one send carries all of them. An idle connection holds
- * next to no buffers.
+ * Complete requests run directly from the read buffer, without copying. Writes become core events, and their replies
+ * are sent together at the end of the event loop iteration. An idle connection holds almost no buffer memory.
  *
- * A connection waits, and is not read meanwhile, so that TCP slows the client down:
- *   - a request that reads while replies to its own writes are owed: it would not see them;
- *   - a request for the cluster's state, until this node knows that;
- *   - REPLY_FIFO_MAX requests on their way, or CONTROL_OUTPUT_SOFT bytes that the client has not read;
- *   - the time that a turn has for requests is over.
+ * The server stops reading from a connection, so that TCP applies backpressure, while:
+ * - a read command waits for the connection's earlier writes, which it must observe;
+ * - a CONSISTENT read waits for this node to catch up with the cluster;
+ * - REPLY_FIFO_MAX requests are outstanding, or CONN_OUTPUT_SOFT bytes are unsent;
+ * - the iteration's time budget for requests is used up.
  *
- * It goes on in a later turn (conn_resume), never from within the flush that freed it.
+ * Processing resumes in a later iteration (conn_resume), never within the flush that unblocked it.
  *
- * What can go wrong: framing that is lost, and then the client is told and the connection ends; it lingers until the
- * client has stopped sending, because closing a socket with unread bytes resets it and the client would never see why.
- * A watcher that the history has overtaken, and a connection that there is no memory for, are dropped. */
+ * After a framing error, the server sends an error and closes the connection. It lingers until the client stops
+ * sending, because closing with unread data would reset the connection and lose the error. A connection is also dropped
+ * if memory runs out, or if its watch falls behind the change log. */
 #include <errno.h>
 #include <netdb.h>
 #include <stdio.h>
@@ -28,15 +27,15 @@
 #include "protocol/io/server_private.h"
 #include "protocol/listing.h"
 
-#define AUTH_QUIET_MS   1000 /* between lines of the log about wrong passwords */
-#define UNKNOWN_MAX     4096 /* bytes of a request from whom wants a password: any AUTH, or HELLO */
-#define LOOK_EVERY      32   /* requests between looks at the clock, but after each that may be long */
-#define ERROR_ROOM      1024 /* for the error that says that a reply did not fit */
-#define WRITE_REPLY_MAX 320  /* bytes of the reply to a write */
+#define AUTH_QUIET_MS   1000 /* minimum interval between log lines about failed authentication */
+#define UNKNOWN_MAX     4096 /* request size limit before authentication; enough for AUTH or HELLO */
+#define LOOK_EVERY      32   /* check the time budget after this many requests, and after each read command */
+#define ERROR_ROOM      1024 /* extra output bytes for the error that replaces an oversized reply */
+#define WRITE_REPLY_MAX 320  /* maximum size of the reply to a write command, in bytes */
 
 static void on_ready(struct ev_loop *loop, ev_io *io, int events);
 
-/* From its region it is told who is there. */
+/* Records the client's IP address, from which PICK determines its region. */
 static void note_address(struct command_client *client, int fd)
 {
     struct sockaddr_storage peer = {0};
@@ -111,7 +110,7 @@ const char *conn_peer(const struct conn *c, char out[CONN_PEER_MAX])
     return out;
 }
 
-/* Drops a connection that cannot go on, at the end of the turn: its replies would be out of order or missing. */
+/* Discards all output and closes the connection at the next flush, because replies would be missing or misordered. */
 static void doom(struct conn *c)
 {
     buf_reset(&c->out);
@@ -127,7 +126,7 @@ static void doom(struct conn *c)
 
 /* ── requests ── */
 
-/* What was written to `out` behind `mark` is a whole reply, or did not fit and becomes an error. */
+/* If the reply that starts at offset `mark` overflowed the buffer, replaces it with an error reply. */
 static void settle_reply(struct conn *c, struct buf *out, size_t mark)
 {
     struct resp_writer w = conn_writer(c, out);
@@ -141,7 +140,7 @@ static void settle_reply(struct conn *c, struct buf *out, size_t mark)
     out->limit -= ERROR_ROOM;
 }
 
-/* Replies that are known at once: to the output, or behind those that are owed. */
+/* Returns the buffer for an immediate reply: the output, or a scratch buffer if earlier replies are still pending. */
 static struct buf *reply_begin(struct conn *c, size_t *mark)
 {
     struct buf *out = reply_fifo_is_empty(&c->owed) ? &c->out : &c->control->aside;
@@ -172,7 +171,7 @@ static void reply_error(struct conn *c, const struct err *e)
     reply_end(c, out, mark);
 }
 
-/* Before any other event: their order is the order of the requests. */
+/* Submits the batched renewals to the core. Call before submitting any other event, to preserve request order. */
 static void run_renewals(struct control *control)
 {
     size_t n = control->n_renewals;
@@ -182,7 +181,7 @@ static void run_renewals(struct control *control)
         core_renewals(control->core, control->renewals, n, control->server.time);
 }
 
-/* The place of the reply: in the order of the requests, or, for another node, by the number that it gave. ERR_NOMEM. */
+/* Reserves a position in the reply queue. A proxied request uses the peer's number instead. Returns 0 or ERR_NOMEM. */
 static int owe_reply(struct conn *c, const struct event *ev, uint32_t *seq)
 {
     if (!ev->is_passed)
@@ -210,14 +209,14 @@ static void run_event(struct conn *c, struct event *ev)
     } else {
         ev->request = request_number(c, seq);
         if (ev->type == EVENT_RENEW)
-            control->renewals[control->n_renewals++] = *ev; /* holds nothing to release */
+            control->renewals[control->n_renewals++] = *ev; /* a plain copy is safe: RENEW holds no references */
         else
             core_event(control->core, ev, control->server.time);
     }
     command_event_release(ev);
 }
 
-/* The reply comes by conn_answer, in some seconds. */
+/* Starts NOTIFY TEST. The reply arrives through conn_reply_with, possibly seconds later. */
 static void run_test(struct conn *c, const char *name)
 {
     const struct command_notifiers *n = c->control->server.notifiers;
@@ -229,7 +228,7 @@ static void run_test(struct conn *c, const char *name)
         n->test(n->arg, name, request_number(c, seq));
 }
 
-/* One line a second: who may connect must not fill a disk. */
+/* Logs at most one failure per second, so that an unauthenticated client cannot fill the disk. */
 static void log_auth_failure(struct conn *c)
 {
     struct control *control = c->control;
@@ -247,7 +246,7 @@ static void log_auth_failure(struct conn *c)
               LOG_NUM((long long)control->counts.auth_failures), NULL);
 }
 
-/* The watch that a request has made, replaced or ended. */
+/* Updates the server's list of watchers after a request has started, replaced or ended a watch. */
 static void follow_watch(struct conn *c)
 {
     struct control *control = c->control;
@@ -296,7 +295,7 @@ static void run_request(struct conn *c, const struct command *cmd, const struct 
         conn_follow_streams(c);
 }
 
-/* The client has asked for as much as it may without reading, or everybody has to wait. */
+/* Returns true if the server is paused, or the connection has too many outstanding requests or too much output. */
 static bool must_wait(const struct conn *c)
 {
     uint32_t n = reply_fifo_len(&c->owed) + c->n_passed;
@@ -306,15 +305,15 @@ static bool must_wait(const struct conn *c)
            (size_t)n * WRITE_REPLY_MAX > c->control->limits.output_max;
 }
 
-/* Framing is lost: whatever else comes is noise. */
+/* After a framing error the start of the next request is unknown, so the connection must close. */
 static void lose_framing(struct conn *c)
 {
     c->control->counts.framing_errors++;
     c->is_ending = true;
 }
 
-/* Must the request wait for replies? For those to earlier ones, if it reads; and if it is about the cluster's state,
- * then for that of the event that asks for it. */
+/* Returns true if a read command must wait for the replies to earlier requests. A CONSISTENT read then submits an
+ * EVENT_SYNC and waits for that too. */
 static bool must_wait_for_replies(struct conn *c, const struct command *cmd, const struct resp_request *rq)
 {
     if (cmd == NULL || (cmd->flags & COMMAND_READS) == 0)
@@ -329,7 +328,7 @@ static bool must_wait_for_replies(struct conn *c, const struct command *cmd, con
     return !reply_fifo_is_empty(&c->owed);
 }
 
-/* False: what it is about is not known, and the client has been told. */
+/* Resets the sync state. Returns false if a CONSISTENT read failed to sync; the error reply is already written. */
 static bool has_synced(struct conn *c)
 {
     bool has = c->sync != SYNC_FAILED;
@@ -338,7 +337,7 @@ static bool has_synced(struct conn *c)
     return has;
 }
 
-/* Who has not given the password makes nobody keep much for him. */
+/* Returns the request size limit, which is lower before authentication to bound memory use. */
 static size_t request_max(const struct conn *c)
 {
     size_t max = c->control->limits.line_max;
@@ -346,12 +345,12 @@ static size_t request_max(const struct conn *c)
     return list_is_empty(&c->unknown) || max < UNKNOWN_MAX ? max : UNKNOWN_MAX;
 }
 
-/* See run_requests, which runs the renewals that are left. */
+/* Parses and runs requests, and returns the bytes consumed. The caller must submit the remaining batched renewals. */
 static size_t take_requests(struct conn *c, char *data, size_t len)
 {
     struct resp_request *rq = &c->control->request;
     size_t at = 0, n = 0;
-    bool looks = false; /* at the clock, before the next request; the first may always run */
+    bool looks = false; /* the first request always runs, regardless of the time budget */
 
     c->is_waiting = c->waits_for_replies = false;
     while (at < len && !c->is_ending) {
@@ -376,7 +375,7 @@ static size_t take_requests(struct conn *c, char *data, size_t len)
             if (r == 0 && has_synced(c))
                 run_request(c, cmd, rq);
             if (rq->is_inline)
-                run_renewals(c->control); /* before the next line puts its words in their place */
+                run_renewals(c->control); /* the next inline request would overwrite the arguments */
         }
         if (r != 0)
             reply_error(c, &e);
@@ -389,7 +388,7 @@ static size_t take_requests(struct conn *c, char *data, size_t len)
     return c->is_ending ? len : at;
 }
 
-/* Runs the requests at data[0..len); returns how many bytes are done. */
+/* Runs the requests in data[0..len). Returns the number of bytes consumed. */
 static size_t run_requests(struct conn *c, char *data, size_t len)
 {
     size_t done = take_requests(c, data, len);
@@ -400,7 +399,7 @@ static size_t run_requests(struct conn *c, char *data, size_t len)
 
 /* ── reading ── */
 
-/* What a turn could not run is kept, and the memory given back when there is nothing left to keep. */
+/* Runs the requests in the connection's input buffer, and frees the buffer once it is empty. */
 static void run_kept(struct conn *c)
 {
     size_t done = run_requests(c, (char *)c->in.data, c->in.len);
@@ -473,7 +472,7 @@ void conn_reply(struct conn *c, uint32_t seq, const struct effect *reply)
         conn_touch(c);
         return;
     }
-    if (c->sync == SYNC_ASKED) /* nothing else is owed */
+    if (c->sync == SYNC_ASKED) /* the sync is the only outstanding request, so this is its reply */
         c->sync = reply->u.reply.code == 0 ? SYNC_DONE : SYNC_FAILED;
     if (reply_fifo_fill(&c->owed, seq, reply, &w) != 0 || c->out.failed)
         doom(c);
@@ -507,7 +506,7 @@ static void want_events(struct conn *c)
         ev_io_start(c->control->loop, &c->io);
 }
 
-/* All is sent that will be: releases the connection, or lets it linger until the peer has stopped sending too. */
+/* Called once all output is sent. Closes the connection, or lets it linger until the client stops sending. */
 static void end(struct conn *c)
 {
     struct control *control = c->control;

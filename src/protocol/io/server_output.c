@@ -1,11 +1,10 @@
-/* What a connection has to say: replies that are ready, the rest of a long list, the frames of a watch; and sending
- * them.
+/* Sends a connection's output: replies, the rest of a long LIST, and watch frames.
  *
- * The happy path is one send of all the replies of a turn. Lists and frames are written by and by, so that a reader of
- * millions keeps nobody waiting: all of them share FRAMES_PER_TURN.
+ * The replies of one event loop iteration normally take a single send. Lists and frames are generated incrementally
+ * within a shared budget, so that a client reading millions of entries does not delay the others.
  *
- * What can go wrong: the peer does not read. Replies then wait, and so does what it asks; a watcher that the history
- * has overtaken is dropped. */
+ * If a client does not read, its replies and further requests wait. A watcher that falls behind the change log is
+ * disconnected. */
 #include <errno.h>
 #include <sys/socket.h>
 
@@ -14,10 +13,10 @@
 #include "protocol/listing.h"
 #include "protocol/watch.h"
 
-/* bytes of frames and lists for all connections, so that others wait milliseconds only */
+/* Bytes of watch and LIST output per event loop iteration, shared by all connections. Keeps delays to milliseconds. */
 #define FRAMES_PER_TURN (1024 * 1024)
-#define FRAMES_MIN      1024  /* but for each at least, and one call of the pump counts for as much */
-#define KEEP_CAP        16384 /* output memory that is kept when empty */
+#define FRAMES_MIN      1024  /* minimum byte budget per connection, and minimum charge per chunk written */
+#define KEEP_CAP        16384 /* an empty output buffer larger than this is freed */
 
 void conn_follow_streams(struct conn *c)
 {
@@ -27,7 +26,7 @@ void conn_follow_streams(struct conn *c)
     c->is_streaming = c->has_frames = is_streaming;
 }
 
-/* False: the connection is lost. Sends what it can. */
+/* Sends as much output as the socket accepts. Returns false on a socket error. */
 static bool send_output(struct conn *c)
 {
     while (conn_unsent(c) > 0) {
@@ -45,7 +44,7 @@ static bool send_output(struct conn *c)
     return true;
 }
 
-/* At most `budget` bytes. False: there is no room for an item. */
+/* Writes about `budget` more bytes of a LIST reply. Returns false if an item did not fit in the output buffer. */
 static bool write_list(struct conn *c, size_t budget)
 {
     struct resp_writer w = conn_writer(c, &c->out);
@@ -58,7 +57,7 @@ static bool write_list(struct conn *c, size_t budget)
     return !c->out.failed;
 }
 
-/* At most `budget` bytes. False: the watcher is too slow. */
+/* Writes about `budget` bytes of watch frames. Returns false if the watcher has fallen too far behind. */
 static bool write_frames(struct conn *c, size_t budget)
 {
     struct resp_writer w = conn_writer(c, &c->out);
@@ -68,14 +67,14 @@ static bool write_frames(struct conn *c, size_t budget)
     return r != WATCH_LOST && !c->out.failed;
 }
 
-/* One that does not read at all would never be asked for its next frame. */
+/* Detects a watcher that fell behind the change log while its output was full, when watch_pump is never called. */
 static bool is_overtaken(const struct conn *c)
 {
     return c->has_frames && c->client.listing == NULL && conn_unsent(c) >= CONTROL_OUTPUT_SOFT &&
            watch_is_lost(c->client.watch, &c->control->server);
 }
 
-/* Returns false: the connection ends. */
+/* Counts and logs a slow watcher. Always returns false, so that the caller closes the connection. */
 static bool drop_watcher(struct conn *c)
 {
     char peer[CONN_PEER_MAX];
@@ -86,7 +85,7 @@ static bool drop_watcher(struct conn *c)
     return false;
 }
 
-/* The share of a turn that a watcher has, or a reader of a long list. */
+/* Returns each streaming connection's byte budget for one event loop iteration. */
 static size_t frames_share(const struct control *control)
 {
     size_t share = FRAMES_PER_TURN / (control->n_streaming > 0 ? control->n_streaming : 1);

@@ -1,5 +1,5 @@
-/* Shared by server.c (the server side: seats, listeners, turns), server_conn.c (one connection: requests in, events
- * and replies) and server_output.c (what it sends). Nobody else includes this. */
+/* Internal interface between server.c (listeners, slots, scheduling), server_conn.c (requests and replies) and
+ * server_output.c (sending). */
 #ifndef PROTOCOL_IO_SERVER_PRIVATE_H
 #define PROTOCOL_IO_SERVER_PRIVATE_H
 
@@ -14,69 +14,69 @@
 #include "protocol/reply_fifo.h"
 #include "protocol/resp.h"
 
-#define CONTROL_READ_MAX    65536 /* bytes read from a connection per turn */
-#define CONTROL_OUTPUT_SOFT 65536 /* with more than this waiting no further request of the connection is run */
-#define CONTROL_RENEWALS    32    /* that follow one another are run together */
-/* how long a closed connection may still send: its last reply must not be lost by a reset */
+#define CONTROL_READ_MAX    65536 /* maximum bytes read from a connection per event loop iteration */
+#define CONTROL_OUTPUT_SOFT 65536 /* a connection's requests wait while it has more unsent bytes than this */
+#define CONTROL_RENEWALS    32    /* maximum consecutive RENEW requests submitted as one batch */
+/* How long a closing connection keeps draining input, so that a TCP reset does not discard its last reply. */
 #define CONTROL_LINGER_MS 1000
 
-/* A request for the cluster's state, whose turn has come: is that known here? */
+/* Progress of the EVENT_SYNC that brings this node up to date before a CONSISTENT read. */
 enum conn_sync { SYNC_NONE, SYNC_ASKED, SYNC_DONE, SYNC_FAILED };
 
 struct conn {
     struct control *control;
-    ev_io io; /* its fd; stopped while nothing is wanted */
+    ev_io io; /* holds the socket; stopped while the connection neither reads nor writes */
     uint32_t seat;
-    struct list touched;  /* in control->touched: to flush at the end of the turn */
-    struct list resuming; /* in control->resuming: to go on at the next turn */
-    struct list watching; /* in control->watching while client.watch is set */
-    struct list closing;  /* in control->lingering */
-    struct list unknown;  /* in control->unknown until it has given the password */
+    struct list touched;  /* in server->dirty if a flush is needed at the end of the loop iteration */
+    struct list resuming; /* in server->resuming if buffered requests can run in the next iteration */
+    struct list watching; /* in server->watching while client.watch is set */
+    struct list closing;  /* in server->lingering while waiting for the client to close */
+    struct list unknown;  /* in server->pre_auth until the client has authenticated */
     struct resp_progress progress;
-    struct buf in;  /* bytes of requests not yet run */
-    struct buf out; /* replies and frames; the first `sent` bytes are gone */
+    struct buf in;  /* received requests that have not run yet */
+    struct buf out; /* replies and watch frames; the first `sent` bytes have been sent */
     size_t sent;
     struct reply_fifo owed;
-    uint32_t n_passed; /* owed to another node, in any order; `owed` is empty then */
+    uint32_t n_passed; /* outstanding PASS requests, which bypass `pending` and are answered in any order */
     struct command_client client;
     uint64_t linger_until_ms;
-    uint32_t auth_failures; /* of client, as last counted */
+    uint32_t auth_failures; /* value of client.auth_failures when the metrics were last updated */
     uint8_t sync;           /* enum conn_sync */
-    bool is_waiting;        /* has requests that have to wait: for replies owed, room in the output, or another turn */
-    bool waits_for_replies; /* all of those owed, because the next request reads */
-    bool is_eof;            /* the peer has sent all it will */
-    bool is_ending;         /* no more requests; closes when everything is sent */
-    bool has_frames;        /* the list, or the watch, has something to write */
-    bool is_streaming;      /* it has either */
+    bool is_waiting;        /* buffered requests are waiting for earlier replies, output space or time budget */
+    bool waits_for_replies; /* the next request is a read and must wait for all pending replies */
+    bool is_eof;            /* the client has closed its sending side */
+    bool is_ending;         /* accept no more requests, and close once all output is sent */
+    bool has_frames;        /* the LIST or watch has output ready to generate */
+    bool is_streaming;      /* a LIST or watch is active */
 };
 
 struct seat {
-    struct conn *conn;   /* NULL: free */
-    uint32_t generation; /* of the next connection, so that late replies find nobody */
+    struct conn *conn;   /* NULL if the slot is free */
+    uint32_t generation; /* incremented on close, so that late replies do not reach the slot's next client */
     uint32_t next_free;
 };
 
 struct control {
     struct ev_loop *loop;
     struct core *core;
-    uint64_t request_tag; /* from core_add_reply_handler */
+    uint64_t request_tag; /* request ID bits that route replies here; from core_add_reply_handler */
     struct command_server server;
     struct control_limits limits;
     struct control_counts counts;
-    struct seat *seats; /* owned, `n_seats` */
+    struct seat *seats; /* owned array of n_slots entries */
     uint32_t n_seats, free_seat, n_conns, n_watching, n_streaming;
-    uint64_t last_client;         /* number of the newest connection */
-    uint64_t auth_quiet_until_ms; /* mono: until then the log has heard enough of wrong passwords */
+    uint64_t last_client;         /* ID of the most recently accepted client */
+    uint64_t auth_quiet_until_ms; /* monotonic time before which authentication failures are not logged */
     struct list touched, resuming, watching, lingering, unknown;
     struct listeners listeners;
-    ev_timer again; /* zero: one more turn */
+    ev_timer again; /* zero-delay timer that forces another event loop iteration */
     ev_timer linger;
-    bool has_run; /* a request in this turn */
-    bool is_over; /* this turn has no time for more requests */
+    bool has_run; /* a request has run in this event loop iteration */
+    bool is_over; /* no more requests may run in this event loop iteration */
     bool is_paused;
-    struct resp_request request;             /* scratch */
-    struct buf aside;                        /* scratch: a reply that has to wait */
-    struct event renewals[CONTROL_RENEWALS]; /* of the connection whose requests are being run; names in its bytes */
+    struct resp_request request;             /* parser scratch space, shared by all connections */
+    struct buf aside;                        /* scratch buffer for a reply that must queue behind pending ones */
+    struct event renewals[CONTROL_RENEWALS]; /* the current connection's batch; the names point into its input */
     size_t n_renewals;
     char read_buffer[CONTROL_READ_MAX];
 };
@@ -85,21 +85,25 @@ struct control {
 #define GENERATION_BITS (CORE_REQUEST_BITS - SEAT_BITS - REPLY_SEQ_BITS)
 
 /* server.c */
-/* Has this turn no time for more requests? It has for one. Looks at the clock. */
+/* Returns true if this event loop iteration may run no more requests. The first is always allowed. Reads the clock. */
 bool control_is_over(struct control *c);
-void control_again(struct control *c);  /* sees to another turn */
-void control_linger(struct control *c); /* arms the end of lingering */
-void control_release(struct conn *c);   /* frees the seat and the connection; the session's end is an event */
+void control_again(struct control *c);  /* schedules another event loop iteration */
+void control_linger(struct control *c); /* starts the timer that closes lingering connections */
+void control_release(struct conn *c);   /* frees the connection and its slot, and reports the end of its session */
 
 /* server_conn.c */
+/* Takes ownership of `fd` on success. Returns NULL if memory runs out. */
 struct conn *conn_new(struct control *control, int fd, uint32_t seat);
-void conn_free(struct conn *c); /* memory and descriptor only; see control_release */
+void conn_free(struct conn *c); /* frees the memory and socket but not the slot; see conn_release */
+/* Queues the connection for a flush at the end of the event loop iteration. */
 void conn_touch(struct conn *c);
+/* Runs the buffered requests of a connection that was waiting. */
 void conn_resume(struct conn *c);
-void conn_finish(struct conn *c); /* closes it when its replies are sent */
+void conn_finish(struct conn *c); /* discards buffered requests, and closes once pending replies are sent */
+/* These complete request `seq`, with the core's reply or with the output of `write`. */
 void conn_reply(struct conn *c, uint32_t seq, const struct effect *reply);
 void conn_answer(struct conn *c, uint32_t seq, void (*write)(struct resp_writer *w, const void *arg), const void *arg);
-/* May release the connection. */
+/* Sends output and updates the connection's state. May free the connection. */
 void conn_flush(struct conn *c);
 static inline size_t conn_unsent(const struct conn *c)
 {
@@ -109,14 +113,13 @@ static inline struct resp_writer conn_writer(const struct conn *c, struct buf *o
 {
     return (struct resp_writer){.out = out, .is_resp3 = c->client.is_resp3};
 }
-/* server_output.c. The connection has something to write beside replies; called when a watch or a list may have come
- * or gone. */
+/* Updates is_streaming and has_frames. Call whenever a watch or LIST may have started or ended. */
 void conn_follow_streams(struct conn *c);
-/* Alternates frames and sends until all is said, the socket is full, or the reader has had its share of the turn.
- * False: the connection is lost, or the watcher too slow. */
+/* Generates and sends output until none is left, the socket is full or the connection's byte budget is used up. Returns
+ * false if the connection failed or its watcher is too slow. */
 bool conn_write(struct conn *c);
 
-/* "127.0.0.1:40000" or "unix" */
+/* conn_peer formats the client's address for logging, as "127.0.0.1:40000" or "unix". */
 #define CONN_PEER_MAX 64
 const char *conn_peer(const struct conn *c, char out[CONN_PEER_MAX]);
 

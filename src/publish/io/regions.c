@@ -1,6 +1,6 @@
-/* An instance may say any region: its section may come later, or be another node's. So an unknown one is not refused;
- * but it is most likely misspelled, and its clients are then those of all regions. One line for each name says so,
- * whoever uses it. */
+/* An instance may name an unknown region, because the [region] section may be added later or exist on another node. The
+ * name is more likely a typo, however, and the instance is then served to clients in all regions. A warning is
+ * therefore logged once per unknown name. */
 #include "publish/io/regions.h"
 
 #include <string.h>
@@ -14,13 +14,13 @@
 struct region_log {
     struct module_env *env;
     const struct config *config;
-    char names[REGIONS_UNKNOWN_MAX][REGION_NAME_MAX + 1]; /* unknown regions that are already logged */
+    char names[REGIONS_UNKNOWN_MAX][REGION_NAME_MAX + 1]; /* Unknown regions that were already logged. */
     size_t n;
 };
 
 /* ── unknown regions ── */
 
-/* Remembers the name; false: it was there, or there are too many. */
+/* Records an unknown region name. Returns false if it is already recorded or the list is full. */
 static bool note(struct region_log *u, const char *name)
 {
     for (size_t i = 0; i < u->n; i++)
@@ -83,7 +83,7 @@ static void check_all(struct region_log *s)
 
 /* ── spillover ── */
 
-/* "eu-west 47%, us-east 53%": whose instances the region's clients get, their own first. */
+/* Formats the regions that serve this region's clients, local region first: "eu-west 47%, us-east 53%". */
 static void write_shares(const struct region_log *s, size_t region, const struct publish_shares *now, struct buf *out)
 {
     for (size_t i = 0; i < now->n; i++) {
@@ -129,7 +129,7 @@ static int start(void *self, struct module_env *env, const void *files, struct e
     return 0;
 }
 
-/* By name, in the same order. */
+/* Returns true if both configurations list the same region names in the same order. */
 static bool has_same_regions(const struct config *a, const struct config *b)
 {
     bool is_same = a->n_regions == b->n_regions;

@@ -1,4 +1,4 @@
-/* Zone files are read whole before anything is changed, so that a reload with a broken file changes nothing. */
+/* All zone files are read before anything is applied, so a reload with an invalid file changes nothing. */
 #include "config.h" /* _GNU_SOURCE */
 
 #include "dns/io/zone_file.h"
@@ -27,7 +27,7 @@ static int reserve(struct names *n, const char *name)
     return 0;
 }
 
-/* The part of `owner` before the apex, as dotted labels without a final dot; "" for the apex itself. */
+/* Formats `owner` relative to the apex, without a trailing dot. The apex itself yields "". */
 static void relative_text(const struct dns_name *owner, const struct dns_name *apex, char out[DNS_NAME_TEXT_MAX])
 {
     uint8_t wire[DNS_NAME_MAX];
@@ -67,7 +67,7 @@ static int load_domain(const struct config *c, size_t i, struct names *n, struct
     return 0;
 }
 
-/* The domain of ours in which a cluster has its part. */
+/* Returns the index of the local domain that contains a remote cluster's subdomain. */
 static size_t domain_with(const struct config *c, const struct dns_name *cluster, const struct names *n)
 {
     size_t i = 0;
@@ -84,7 +84,7 @@ static int refuse_cluster(const struct dns_name *cluster, const struct dns_name 
                    file != NULL ? file : "");
 }
 
-/* What is another cluster's: no service and no static name may be there. */
+/* Adds a remote cluster's subdomain. Fails if a local static name lies within it. */
 static int load_cluster(const struct config *c, const struct dns_name *cluster, struct names *n, struct err *e)
 {
     size_t i = domain_with(c, cluster, n);

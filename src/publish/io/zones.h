@@ -1,5 +1,4 @@
-/* The names that the configuration brings: domains with their zone files, and the labels in them that no service may
- * take. */
+/* Loads the configured domains and their zone files, and collects the names that services may not use. */
 #ifndef PUBLISH_IO_ZONES_H
 #define PUBLISH_IO_ZONES_H
 
@@ -10,14 +9,14 @@
 struct names {
     size_t n_domains;
     struct publish_domain domains[CONFIG_LIST_MAX];
-    struct zone *zones[CONFIG_LIST_MAX]; /* owned; NULL: no file */
-    struct dns_name *clusters;           /* owned: parts of the domains that other clusters have */
+    struct zone *zones[CONFIG_LIST_MAX]; /* Owned; NULL for a domain without a zone file. */
+    struct dns_name *clusters;           /* Owned array of the subdomains that belong to remote clusters. */
     size_t n_clusters;
-    char **reserved; /* owned: "ns", "id.web": as registry_reserve wants them */
+    char **reserved; /* Owned relative names, such as "ns" or "id.web", for registry_reserve. */
     size_t n_reserved, cap_reserved;
 };
 
-/* Reads the zone files. ERR_* with "FILE:LINE: ..." of the first that is wrong. */
+/* Reads the zone files; release `out` with zones_fini. On failure, `e` has the first error as "FILE:LINE: ...". */
 int names_load(const struct config *c, struct names *out, struct err *e) MUST_CHECK;
 void names_fini(struct names *n);
 

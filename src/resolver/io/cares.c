@@ -1,13 +1,12 @@
-/* c-ares on libev.
+/* Integrates c-ares with libev.
  *
- * The happy path: before the loop polls, names that are due become lookups, each of two questions; c-ares names the
- * sockets that it wants watched; what has ended is gathered, and given to the followers after c-ares has returned. A
- * channel of c-ares asks always the same servers, so each route has its own.
+ * Before each poll, every due name starts a lookup of two queries, A and AAAA. c-ares reports which sockets to watch. A
+ * c-ares channel has a fixed server list, so each forwarding route has its own channel.
  *
- * What can go wrong: c-ares calls back from within any of its functions, also from the one that begins a lookup, and
- * must not be called from there: a callback only notes, and puts a lookup that is over into a list. The servers change:
- * the channels are replaced, and what they leave undone is asked again. No memory for a watcher: the lookup ends by its
- * timeout. */
+ * c-ares may call back from any of its functions, including the one that starts a query, and must not be re-entered.
+ * Callbacks therefore only record results, which are delivered after c-ares returns. When the upstreams change, the
+ * channels are replaced and unfinished lookups are restarted. If a watcher cannot be allocated, the lookup times
+ * out. */
 #include "config.h" /* _GNU_SOURCE */
 #include "resolver/io/cares.h"
 
@@ -20,49 +19,49 @@
 #include "base/io/clock.h"
 #include "base/log.h"
 
-#define TIMEOUT_MS  2000 /* of the first try; c-ares doubles it */
+#define TIMEOUT_MS  2000 /* Timeout of the first attempt; c-ares doubles it for a retry. */
 #define TRIES       2
-#define BATCH       32 /* begun in a turn: each reads the hosts file */
+#define BATCH       32 /* Maximum lookups started per event loop iteration, as each reads the hosts file. */
 #define SLEEP_MAX_S 3600.
-#define TOLD_MAX    10 /* while more names fail, the log does not name each */
+#define TOLD_MAX    10 /* While more names than this are failing, they are not logged individually. */
 
 struct channel {
     struct resolver *owner;
-    ares_channel ares; /* NULL: nobody has asked yet */
+    ares_channel ares; /* NULL until the first lookup on this route. */
 };
 
 struct resolver {
     struct ev_loop *loop;
     struct hosts *hosts;
     struct forward_table table;
-    struct channel channels[FORWARD_ROUTES_MAX]; /* by route */
+    struct channel channels[FORWARD_ROUTES_MAX]; /* Indexed like table.routes. */
     struct list sockets, lookups, over;
     ev_prepare prepare;
     ev_timer timer;
 };
 
-struct watched { /* a socket of c-ares */
+struct watched { /* The libev watcher of one c-ares socket. */
     struct list link;
     struct channel *channel;
     ev_io io;
 };
 
-struct address_query { /* for the addresses of one family */
+struct address_query { /* The A or AAAA query of a lookup. */
     struct lookup *lookup;
     int status;
     struct ares_addrinfo *found;
 };
 
 struct lookup {
-    struct list link; /* in resolver->lookups, or ->over */
+    struct list link; /* In resolver->lookups while running, then in resolver->completed. */
     struct resolver *owner;
     struct host *host;
-    unsigned n_open; /* questions on their way */
+    unsigned n_open; /* Number of queries still in flight. */
     struct address_query v4, v6;
-    struct host_addresses in_file; /* if it has any, nobody was asked */
+    struct host_addresses in_file; /* Addresses from the hosts file. If there are any, no query is sent. */
 };
 
-/* ── what c-ares calls ── */
+/* ── c-ares callbacks ── */
 
 static void on_answer(void *arg, int status, int timeouts, struct ares_addrinfo *found)
 {
@@ -111,7 +110,7 @@ static void set_socket(void *arg, ares_socket_t fd, int is_read, int is_written)
 
 /* ── channels ── */
 
-/* A link-local server needs its interface, which c-ares cannot be told here: it is left out. */
+/* Sets the channel's upstreams. Link-local servers are skipped, because this c-ares API cannot take an interface. */
 static int set_servers(const struct forward_table *table, uint32_t servers, ares_channel ares)
 {
     struct ares_addr_port_node nodes[FORWARD_SERVERS_MAX], *first = NULL, **end = &first;
@@ -134,7 +133,7 @@ static int open_channel(struct channel *c, uint32_t servers)
     struct ares_options o = {
         .timeout = TIMEOUT_MS,
         .tries = TRIES,
-        .lookups = (char[]){"b"}, /* DNS only: see is_in_file */
+        .lookups = (char[]){"b"}, /* Use DNS only; read_hosts_file handles the hosts file. */
         .ndomains = 0,
         .sock_state_cb = set_socket,
         .sock_state_cb_data = c,
@@ -153,7 +152,7 @@ static int open_channel(struct channel *c, uint32_t servers)
     return status;
 }
 
-/* Of the route that the name is in. */
+/* Gets the channel of the name's forwarding route, opening it if necessary. Returns a c-ares status. */
 static int channel_get(struct resolver *r, const char *name, ares_channel *out)
 {
     struct dns_name wire;
@@ -173,12 +172,12 @@ static void close_channels(struct resolver *r)
 {
     for (size_t i = 0; i < FORWARD_ROUTES_MAX; i++) {
         if (r->channels[i].ares != NULL)
-            ares_destroy(r->channels[i].ares); /* ends its lookups and unwatches its sockets */
+            ares_destroy(r->channels[i].ares); /* Cancels the channel's queries and stops its socket watchers. */
         r->channels[i].ares = NULL;
     }
 }
 
-/* ── answers ── */
+/* ── lookup results ── */
 
 static const char *reason(int status)
 {
@@ -189,8 +188,8 @@ static const char *reason(int status)
     case ARES_ENODATA:
         return "the host name has no address records";
     case ARES_ETIMEOUT:
-    case ARES_ESERVFAIL:    /* also if there are no servers */
-    case ARES_ECONNREFUSED: /* also when they all fail */
+    case ARES_ESERVFAIL:    /* Also used when no upstream is configured. */
+    case ARES_ECONNREFUSED: /* c-ares also returns this when all upstreams fail. */
         return "no usable response from any name server";
     }
     return ares_strerror(status);
@@ -201,7 +200,7 @@ static uint32_t lower(uint32_t ttl_s, int other_s)
     return other_s >= 0 && (uint32_t)other_s < ttl_s ? (uint32_t)other_s : ttl_s;
 }
 
-/* Returns whether nobody could tell. */
+/* Adds one query's addresses and TTL to `out`. Returns true if it was inconclusive (timeout or server error). */
 static bool read_question(const struct address_query *q, struct host_answer *out)
 {
     if (q->status != ARES_SUCCESS)
@@ -256,7 +255,7 @@ static void give(struct resolver *r)
             hosts_again(r->hosts, l->host);
         } else {
             read_answer(l, &a);
-            strcpy(name, hosts_name(l->host)); /* it may be forgotten with its last follower */
+            strcpy(name, hosts_name(l->host)); /* Copy the name, because host_cache_done may free the host. */
             tell_log(r, name, a.why, hosts_done(r->hosts, l->host, &a, clock_mono_ms()));
         }
         ares_freeaddrinfo(l->v4.found);
@@ -267,8 +266,8 @@ static void give(struct resolver *r)
 
 /* ── lookups ── */
 
-/* What the hosts file has of a name is all that there is of it, as for everything else on this host. c-ares would look
- * further for the family that is not there. */
+/* Returns true if the hosts file lists the name. Its entries then count as complete, as they do for other programs;
+ * c-ares itself would query DNS for a missing address family. */
 static bool is_in_file(struct lookup *l, ares_channel ares)
 {
     static const int families[] = {AF_INET, AF_INET6};
@@ -283,7 +282,7 @@ static bool is_in_file(struct lookup *l, ares_channel ares)
     return host_addresses_has_any(&l->in_file);
 }
 
-/* Without any, c-ares 1.18 loses the memory of each question. */
+/* Returns true if the channel has servers. Without any, c-ares 1.18 leaks memory on every query. */
 static bool has_servers(ares_channel ares)
 {
     struct ares_addr_node *all = NULL;
@@ -324,13 +323,13 @@ static void begin(struct resolver *r, struct host *host)
     }
 }
 
-/* ── the loop ── */
+/* ── event loop callbacks ── */
 
 static void on_io(struct ev_loop *loop, ev_io *io, int events)
 {
     const struct watched *w = CONTAINER_OF(io, struct watched, io);
     struct resolver *r = w->channel->owner;
-    int fd = io->fd; /* c-ares may close it, and `io` is gone then */
+    int fd = io->fd; /* Copied because c-ares may close the socket, which frees `io`. */
     ares_process_fd(w->channel->ares, events & EV_READ ? fd : ARES_SOCKET_BAD,
                     events & EV_WRITE ? fd : ARES_SOCKET_BAD);
     give(r);
@@ -373,7 +372,7 @@ static void on_prepare(struct ev_loop *loop, ev_prepare *prepare, int events)
     ev_timer_start(loop, &r->timer);
 }
 
-/* ── life ── */
+/* ── lifecycle ── */
 
 int resolver_new(struct ev_loop *loop, struct hosts *hosts, struct resolver **out)
 {
@@ -390,7 +389,7 @@ int resolver_new(struct ev_loop *loop, struct hosts *hosts, struct resolver **ou
     list_init(&r->lookups);
     list_init(&r->over);
     ev_prepare_init(&r->prepare, on_prepare);
-    ev_set_priority(&r->prepare, EV_MINPRI); /* after the turn's: it may have begun to follow names */
+    ev_set_priority(&r->prepare, EV_MINPRI); /* Run after the main loop's watcher, which may add subscriptions. */
     ev_timer_init(&r->timer, on_timer, 0., 0.);
     r->prepare.data = r->timer.data = r;
     ev_prepare_start(loop, &r->prepare);
@@ -414,6 +413,6 @@ void resolver_configure(struct resolver *r, const struct forward_table *table)
 {
     if (memcmp(&r->table, table, sizeof(*table)) == 0)
         return;
-    close_channels(r); /* what they leave undone is given back from the loop */
+    close_channels(r); /* The event loop requeues the lookups that this cancels. */
     r->table = *table;
 }

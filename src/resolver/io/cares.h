@@ -1,7 +1,8 @@
-/* Looks the names of resolver/cache.h up, through c-ares on the loop: the hosts file first, then the servers that
- * questions are forwarded to. Names are asked as they are: search domains are not for them.
+/* Performs the lookups of resolver/cache.h with c-ares: first in the hosts file, then through the forwarding upstreams.
+ * Search domains are not applied. Control thread only.
  *
- * It looks before each poll what is due, so to follow a name is enough. Followers are told from the loop only. */
+ * Due lookups are started before each poll, so subscribing to a name is enough to trigger one. Subscribers are called
+ * only from the event loop. */
 #ifndef RESOLVER_IO_CARES_H
 #define RESOLVER_IO_CARES_H
 
@@ -12,9 +13,9 @@
 
 struct resolver;
 
-/* `hosts` outlives it. It asks nobody before resolver_configure. ERR_NOMEM. */
+/* Creates a resolver, which sends no query before resolver_configure. `hosts` must outlive it. May return ERR_NOMEM. */
 int resolver_new(struct ev_loop *loop, struct hosts *hosts, struct resolver **out) MUST_CHECK;
-/* Lookups on their way are given up; nobody is told. NULL is allowed. */
+/* Frees the resolver and cancels pending lookups without notifying their subscribers. Accepts NULL. */
 void resolver_free(struct resolver *r);
 /* Copies the table of upstreams. If it has changed, pending lookups are restarted. */
 void resolver_configure(struct resolver *r, const struct forward_table *table);

@@ -1,10 +1,10 @@
-/* From the folder of service files to the registry.
+/* Synchronises the registry with the directory of service files.
  *
- * The happy path: something has changed, so all files are read; those whose bytes are the same as before are left
- * alone, the others are parsed, and what they say is compared with what holds.
+ * After any change, all files are read. Those whose contents changed are parsed and compared with the instances already
+ * applied.
  *
- * What can go wrong: a file is wrong or unreadable, which is said once for each version of its bytes; what it said
- * before holds. The folder cannot be listed: everything holds. Memory is short: in a few seconds it is tried again. */
+ * An invalid or unreadable file is reported once per version, and its last valid contents stay in effect. If the
+ * directory cannot be listed, nothing changes. If memory runs out, the scan is retried after a few seconds. */
 #include "servicefile/io/module.h"
 
 #include <stdlib.h>
@@ -18,26 +18,26 @@
 #include "store/options.h"
 
 struct services {
-    const struct module_env *env; /* for -t, only config, time and registry are set */
+    const struct module_env *env; /* for `rollcalld -t`, only config, time and registry are set */
     struct services_watch *watch;
     struct placed *placed;
     struct effects effects;
-    void (*tell)(const char *text); /* -t: told what is wrong; NULL: the log is */
-    unsigned n_wrong;               /* told so far */
+    void (*tell)(const char *text); /* receives errors for `rollcalld -t`; if NULL, they are logged */
+    unsigned n_wrong;               /* number of errors reported */
     bool has_folder;
 };
 
-/* One reading of the folder. */
+/* State of one scan of the directory. */
 struct reading {
     struct services *v;
     bool is_forced;
-    char **names; /* owned: of the files that are there, in order */
+    char **names; /* owned, sorted names of the files found */
     size_t n_names, cap_names;
 };
 
-/* ── telling ── */
+/* ── reporting ── */
 
-/* `now`: what holds all the same. */
+/* Reports an error. `impact` explains to the operator which definitions remain in effect. */
 static void wrong(struct services *v, const char *text, const char *now)
 {
     v->n_wrong++;
@@ -58,13 +58,13 @@ static void log_file(const char *what, const char *name, size_t n)
     log_event(LOG_LEVEL_INFO, "service_file", "file", name, "status", what, "instances", LOG_NUM((long long)n), NULL);
 }
 
-/* Each is a line. Uses the buffer up. */
+/* Logs each line of `warnings`, modifying the buffer in the process. */
 static void log_warnings(struct buf *warnings)
 {
     char *rest = NULL;
     buf_putc(warnings, '\0');
     if (warnings->failed)
-        return; /* no memory even for the warnings: what matters more will fail soon */
+        return; /* out of memory: drop the warnings */
     for (char *line = strtok_r((char *)warnings->data, "\n", &rest); line != NULL; line = strtok_r(NULL, "\n", &rest))
         log_event(LOG_LEVEL_WARN, "service_file", "text", line, NULL);
 }
@@ -126,13 +126,13 @@ static int on_file(void *arg, const char *name, const char *text, size_t len, co
         return rc;
     if (text != NULL)
         return take_file(r, name, text, len, hash_bytes(text, len, 0));
-    uint64_t mark = hash_bytes(why->text, strlen(why->text), 1); /* another reason is told, too */
+    uint64_t mark = hash_bytes(why->text, strlen(why->text), 1); /* hash the error so that a new one is logged */
     if (!placed_is_read(r->v->placed, name, mark) || r->is_forced)
         wrong_file(r->v, name, why->text);
     return placed_spoil(r->v->placed, name, mark);
 }
 
-/* ── all of them ── */
+/* ── directory scan ── */
 
 static int compare_names(const void *a, const void *b)
 {
@@ -150,7 +150,7 @@ static void on_gone(void *arg, const char *name)
     log_file("removed", name, 0);
 }
 
-/* No folder is as good as an empty one, but worth a word, and a loud one when it was there before. */
+/* Logs a missing directory, which is treated as empty. The level is warning if the directory existed before. */
 static void tell_folder(struct services *v, bool is_there, bool is_forced)
 {
     const char *path = v->env->config->registry.services_dir;
@@ -304,7 +304,7 @@ const struct module servicefile_module = {
     .stop = stop,
 };
 
-/* ── -t ── */
+/* ── configuration test (rollcalld -t) ── */
 
 int services_check(const struct config *c, const struct names *names, void (*report)(const char *text))
 {
@@ -317,7 +317,7 @@ int services_check(const struct config *c, const struct names *names, void (*rep
     if (rc == 0)
         rc = registry_reserve(env.registry, (const char *const *)names->reserved, names->n_reserved, 0, &v.effects);
     if (rc == 0) {
-        log_set_level(LOG_LEVEL_WARN); /* do not list the valid files */
+        log_set_level(LOG_LEVEL_WARN); /* suppress the info messages about valid files */
         rc = read_and_apply(&v, true);
         rc = rc == 0 && v.n_wrong > 0 ? ERR_BADARG : rc;
     }

@@ -1,13 +1,12 @@
-/* Reading and watching the folder of service files.
+/* Reads and watches the directory of service files.
  *
- * The happy path: an editor writes a temporary and renames it, or writes in place and closes; inotify tells, and after
- * a moment without further news, or after a longer one with, `changed` is called once. The reader reads all files
- * again: they are few and small, and it knows by their bytes which of them are others. So no event need be understood,
- * none can be missed by an overflow, and the swap of a link (Kubernetes) is like any other change.
+ * inotify events are debounced into one call of `changed`. The caller then rereads all files, which are few and small,
+ * and detects changes by content. Events therefore need no interpretation, a queue overflow loses nothing, and a
+ * symlink swap (Kubernetes) is like any other change.
  *
- * What can go wrong: the folder is deleted, renamed, made again or made later: the folder above is watched, too, and
- * both watches are made anew before each reading. A file that grows while it is read gives a text that is no JSON; its
- * close is told, and it is read again. */
+ * The parent directory is watched too, because the directory may be deleted, renamed or created later. Both watches are
+ * renewed before each scan. A file read while it is being written fails to parse, and is read again when the writer
+ * closes it. */
 #include "config.h" /* _GNU_SOURCE */
 
 #include "servicefile/io/watch.h"
@@ -27,9 +26,9 @@
 #include "base/list.h"
 #include "servicefile/file.h"
 
-#define QUIET_S 0.1 /* without news, then it is read */
-#define DELAY_S 1.0 /* and at the latest after this */
-#define POLL_S  5.0 /* where nothing can be watched, or memory was short */
+#define QUIET_S 0.1 /* rescan once no inotify event has arrived for this long */
+#define DELAY_S 1.0 /* maximum delay of a rescan while events keep arriving */
+#define POLL_S  5.0 /* rescan interval if watching is impossible or memory ran out */
 
 #define FILE_EVENTS                                                                                                    \
     (IN_CLOSE_WRITE | IN_MOVED_TO | IN_MOVED_FROM | IN_CREATE | IN_DELETE | IN_ATTRIB | IN_DELETE_SELF | IN_MOVE_SELF)
@@ -48,7 +47,7 @@ static int compare_names(const struct dirent **a, const struct dirent **b)
     return strcmp((*a)->d_name, (*b)->d_name);
 }
 
-/* Bounded, and never held up by what is no file. */
+/* Reads a file up to the buffer's limit. Rejects non-regular files, such as FIFOs, which could block. */
 static int read_all(int fd, struct buf *out, struct err *e)
 {
     struct stat st;
@@ -71,7 +70,7 @@ static int read_all(int fd, struct buf *out, struct err *e)
     }
 }
 
-/* 0: given; ERR_NOTFOUND: it has gone. */
+/* Reads one file and passes its contents or error to `each`. Returns ERR_NOTFOUND if the file no longer exists. */
 static int give_file(int dir, const char *name, services_dir_each *each, void *arg)
 {
     struct err e, why;
@@ -130,9 +129,9 @@ struct services_watch {
     struct services_watch_hooks hooks;
     struct ev_io news;
     struct ev_timer quiet, delay, poll;
-    char *path;      /* owned; NULL: none */
-    int fd;          /* of inotify; -1: none to be had */
-    int here, above; /* watches; -1: none */
+    char *path;      /* owned path of the watched directory, or NULL */
+    int fd;          /* inotify descriptor, or -1 if inotify is unavailable */
+    int here, above; /* watch descriptors of the directory and its parent, or -1 */
 };
 
 static void tell(struct services_watch *w)
@@ -158,7 +157,7 @@ static void has_news(struct services_watch *w)
     }
 }
 
-/* The last part of the path, without a slash behind it. */
+/* Returns the offset of the last path component, and sets *len to its length without trailing slashes. */
 static size_t name_begin(const char *path, size_t *len)
 {
     size_t end = strlen(path), begin;
@@ -170,7 +169,7 @@ static size_t name_begin(const char *path, size_t *len)
     return begin;
 }
 
-/* A file that was just made is still being written, unless it is a link: its close will be told. */
+/* Returns true if a new entry, such as a link, is complete already. A new regular file must await IN_CLOSE_WRITE. */
 static bool is_made_at_once(const struct services_watch *w, const char *name)
 {
     char path[PATH_MAX];
@@ -247,16 +246,17 @@ void services_watch_free(struct services_watch *w)
     free(w);
 }
 
-/* The same folder has the same watch, so the old one goes only where it is another. */
+/* Points *wd at `path`. inotify reuses the descriptor for the same directory, so remove the old one only if it
+ * differs. */
 static void watch_anew(struct services_watch *w, int *wd, const char *path, uint32_t mask)
 {
     int now = path != NULL && w->fd >= 0 ? inotify_add_watch(w->fd, path, mask | IN_ONLYDIR) : -1;
     if (*wd != -1 && *wd != now)
-        (void)inotify_rm_watch(w->fd, *wd); /* it may have gone with its folder */
+        (void)inotify_rm_watch(w->fd, *wd); /* fails harmlessly if the directory was deleted */
     *wd = now;
 }
 
-/* "/etc/rollcall/services.d" -> "/etc/rollcall/.", "services.d" -> "." */
+/* Watches the parent directory: "/etc/rollcall/." for "/etc/rollcall/services.d", or "." for "services.d". */
 static void watch_above(struct services_watch *w)
 {
     char above[PATH_MAX];
@@ -278,7 +278,8 @@ void services_watch_set(struct services_watch *w, const char *path)
     if (copy != NULL)
         watch_above(w);
     ev_timer_stop(w->loop, &w->poll);
-    if (path != NULL && (w->above == -1 || copy == NULL)) /* `here` may come later, and above tells */
+    /* A missing directory needs no polling as long as the watch on its parent can report its creation. */
+    if (path != NULL && (w->above == -1 || copy == NULL))
         services_watch_again(w);
 }
 

@@ -1,4 +1,4 @@
-/* The stores there are, by the name that `[store] type` gives them. A new store is one row. */
+/* The table of store backends that `[store] type` selects from. To add a backend, add an entry. */
 #include "store/io/backends.h"
 
 #include <string.h>

@@ -1,12 +1,12 @@
-/* The stores there are. */
+/* The available store backends. */
 #ifndef STORE_IO_BACKENDS_H
 #define STORE_IO_BACKENDS_H
 
 #include "registry/store.h"
 
-/* By its name in `[store] type`; NULL if there is none. */
+/* Returns the backend with this `[store] type` name, or NULL. */
 const struct store_vtable *store_find(const char *name);
-/* Each store there is: index 0 and on, NULL after the last. */
+/* Enumerates the backends, starting at index 0. Returns NULL after the last one. */
 const struct store_vtable *store_at(size_t index);
 
 #endif

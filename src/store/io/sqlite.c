@@ -1,25 +1,24 @@
-/* The SQLite store: a thread that commits what the control thread submits, in groups.
+/* The SQLite store. A dedicated thread commits the control thread's writes in groups.
  *
- *     control thread                                        store thread
- *     submit ─► gathered            (no lock, no wake-up)
- *     poll   ─► gathered joins `pending`, the thread wakes ─► takes up to GROUP_MAX writes, one transaction, one fsync
- *     poll   ◄─ done                ◄─ wake ──────────────── done, each ok or each failed; next group
+ *     control thread                                      store thread
+ *     submit ─► `staged` (no lock, no wakeup)
+ *     poll   ─► moves `staged` to `pending`, signals ───► commits up to GROUP_MAX writes with one fsync
+ *     poll   ◄─ `done` ◄─ wake ────────────────────────── the whole group has succeeded or failed
  *
- * A group is what came while the one before was on its way to the disk, so a slow disk makes larger groups, and the
- * control thread never waits for it. When a second passes the thread marks the file as in use, so that the next server
- * knows how long nobody was there.
+ * A group consists of the writes that arrived during the previous commit, so a slow disk produces larger groups and
+ * never blocks the control thread. Every second the thread writes a heartbeat, from which the next server process
+ * computes the downtime.
  *
- * What can go wrong:
- * - A transaction fails: its writes are completed as failed. Each later one is tried anew, and so is the mark each
- *   second: a disk that heals is found by itself. One log line when it begins, one when it is over.
- * - The disk hangs: writes wait, and so do those who asked for them; beyond PENDING_MAX they are not taken. But the end
- *   of a lease and what checks say must not wait for a disk, or DNS would give the dead: after HANG_MS these are
- *   completed as failed, so that they take effect and are offered again. The file may have taken them all the same; the
- *   repetition does no harm.
- * - No memory for a write: it is not taken. Completing needs none.
+ * Failure handling:
+ * - If a transaction fails, its writes complete as failed. Later transactions and heartbeats are still attempted, so
+ *   recovery is automatic. The first failure and the recovery are logged.
+ * - If the disk hangs, writes and their clients wait, and writes beyond PENDING_MAX are rejected. Lease expiries and
+ *   health changes must not wait, or DNS would return dead instances. After HANG_MS they complete as failed, so the
+ *   registry applies and resubmits them. If the first write succeeded after all, the duplicate is harmless.
+ * - A write that cannot be allocated is rejected. Completing a write needs no memory.
  *
- * Values that are kept beside the registry go with the next group, or alone. Nobody waits for them: what a transaction
- * that failed leaves is written by the next one, or when the next second passes. */
+ * Key-value state is committed with the next group, or on its own, and no client waits for it. After a failure it is
+ * retried with the next transaction, or after a second. */
 #include "config.h" /* _GNU_SOURCE */
 
 #include "store/io/sqlite.h"
@@ -38,12 +37,12 @@
 #include "registry/description_text.h"
 #include "store/io/sqlite_file.h"
 
-#define GROUP_MAX   2048   /* writes of one transaction */
-#define PENDING_MAX 262144 /* some 40 MB */
+#define GROUP_MAX   2048   /* maximum writes per transaction */
+#define PENDING_MAX 262144 /* maximum outstanding writes, about 40 MB */
 #define MARK_MS     1000
-#define HANG_MS     3000 /* more than SQLite waits for a lock */
+#define HANG_MS     3000 /* The disk counts as hung after this time; longer than SQLite's busy timeout. */
 
-/* First in, first out. */
+/* A FIFO queue of writes. */
 struct queue {
     struct sqlite_write *first, **end;
     size_t n;
@@ -55,28 +54,28 @@ struct sqlite_store {
     void *wake_arg;
     char *path;
 
-    /* of the control thread */
+    /* Used only by the control thread. */
     struct queue gathered;
-    struct buf text; /* room to write a description in */
+    struct buf text; /* scratch buffer for serializing an instance spec */
     size_t n_waiting;
-    bool has_values; /* to keep, since the last poll */
+    bool has_values; /* Key-value state has changed since the last poll. */
 
     pthread_t thread;
     bool is_running;
-    pthread_mutex_t lock; /* for what follows */
-    pthread_cond_t work;  /* pending, or the end */
+    pthread_mutex_t lock; /* protects the following members, up to `status` */
+    pthread_cond_t work;  /* signalled when there is data to write, and at shutdown */
     struct queue pending, done;
-    struct kept values;         /* to be written */
-    bool are_values_due;        /* at once */
-    struct sqlite_write *group; /* at the disk; NULL: none */
-    uint64_t busy_ms;           /* since when the thread is at the file, clock_mono_ms; 0: it waits for work */
+    struct kept values;         /* key-value changes waiting to be written */
+    bool are_values_due;        /* Write `kv_pending` now instead of at the next heartbeat. */
+    struct sqlite_write *group; /* the writes being committed, or NULL */
+    uint64_t busy_ms;           /* monotonic time at which the thread began its current I/O; 0 while idle */
     bool is_ending;
     struct store_status status;
 
-    pthread_mutex_t file_lock; /* the thread at work, or a load */
+    pthread_mutex_t file_lock; /* serializes access to `file` between the store thread and loads */
     struct sqlite_file *file;
-    uint64_t revision;  /* the newest that a write told of */
-    struct kept saving; /* at the disk; of the thread */
+    uint64_t revision;  /* highest registry revision seen in a write */
+    struct kept saving; /* key-value changes being committed; store thread only */
 };
 
 static void queue_init(struct queue *q)
@@ -104,7 +103,7 @@ static struct sqlite_write *queue_pop(struct queue *q)
     return w;
 }
 
-/* All of `from` behind `to`. */
+/* Moves all writes of `from` to the end of `to`. */
 static void queue_join(struct queue *to, struct queue *from)
 {
     if (from->n == 0)
@@ -123,7 +122,7 @@ static void queue_free(struct queue *q)
 
 /* ── the store thread ── */
 
-/* Told once when it begins and once when it ends; the status says it meanwhile. */
+/* Records the result of a transaction in the status. Logs only the first failure and the recovery. */
 static void tell(struct sqlite_store *s, int rc, const struct err *e)
 {
     pthread_mutex_lock(&s->lock);
@@ -156,7 +155,8 @@ static void commit_group(struct sqlite_store *s, struct queue *group)
     int rc = sqlite_file_commit(s->file, group->first, &s->saving, &e);
     for (struct sqlite_write *w = group->first; w != NULL; w = w->next) {
         w->is_done = rc == 0;
-        s->revision = w->revision > s->revision ? w->revision : s->revision; /* a note may tell of none */
+        /* Use the maximum, because the write of a static instance's health state may carry no revision. */
+        s->revision = w->revision > s->revision ? w->revision : s->revision;
     }
     pthread_mutex_unlock(&s->file_lock);
     tell(s, rc, &e);
@@ -196,7 +196,7 @@ static struct timespec mark_time(void)
     return t;
 }
 
-/* Until there is a group, the end has come, or a mark is due. */
+/* Waits for writes, shutdown or the next heartbeat, and dequeues a group. Returns false when the thread should exit. */
 static bool wait_for_work(struct sqlite_store *s, const struct timespec *until, struct queue *group)
 {
     int rc = 0;
@@ -239,12 +239,12 @@ static void *run(void *arg)
     return NULL;
 }
 
-/* Signals are the control thread's. */
+/* Starts the store thread with signals blocked, because the control thread handles them. */
 static int start_thread(struct sqlite_store *s, struct err *e)
 {
     sigset_t all, before;
     sigfillset(&all);
-    sigdelset(&all, SIGSYS); /* sys/sandbox.c */
+    sigdelset(&all, SIGSYS); /* The strict sandbox reports denied calls through SIGSYS (sys/sandbox.c). */
     pthread_sigmask(SIG_SETMASK, &all, &before);
     int rc = pthread_create(&s->thread, NULL, run, s);
     pthread_sigmask(SIG_SETMASK, &before, NULL);
@@ -273,7 +273,7 @@ static void sqlite_close(struct store *store)
     if (s->is_running) {
         pthread_mutex_lock(&s->lock);
         queue_join(&s->pending, &s->gathered);
-        s->is_ending = s->are_values_due = true; /* one more try */
+        s->is_ending = s->are_values_due = true; /* make a last attempt to write the key-value state */
         pthread_cond_signal(&s->work);
         pthread_mutex_unlock(&s->lock);
         pthread_join(s->thread, NULL);
@@ -347,7 +347,7 @@ static const char *keep(char **at, const char *text)
     return to;
 }
 
-/* One block with copies of all that the op points to; `more` may be "". */
+/* Copies the operation and its strings into one allocation. `attributes` may be "". Returns NULL if out of memory. */
 static struct sqlite_write *make_write(const struct store_op *op, const char *address, const char *more)
 {
     size_t room = strlen(op->service) + strlen(op->id) + strlen(address) + strlen(more) + 4;
@@ -401,7 +401,8 @@ static int sqlite_submit(struct store *store, const struct store_op *op)
     return 0;
 }
 
-/* The wishes at the disk, and behind them. What is at the disk is still read there, and freed when it comes back. */
+/* Reports queued and in-flight writes as failed if they must not wait for a hung disk (lease expiries and health
+ * changes). In-flight writes are only flagged, because the store thread still reads them; it frees them afterwards. */
 static size_t abandon(struct sqlite_store *s, struct store_news *out, size_t cap)
 {
     size_t n = 0;
@@ -426,7 +427,7 @@ static size_t abandon(struct sqlite_store *s, struct store_news *out, size_t cap
     return n;
 }
 
-/* Under the lock. Told once, as other failures. */
+/* Returns true if the store thread has been blocked for HANG_MS, and logs this once. The caller holds s->lock. */
 static bool hangs(struct sqlite_store *s)
 {
     bool is_so = s->busy_ms != 0 && clock_mono_ms() - s->busy_ms >= HANG_MS;
@@ -465,7 +466,7 @@ static size_t sqlite_poll(struct store *store, struct store_news *out, size_t ca
     return n;
 }
 
-/* ── what is kept beside the registry ── */
+/* ── key-value state ── */
 
 static int sqlite_keep(struct store *store, const char *key, const void *value, size_t len)
 {

@@ -1,5 +1,5 @@
-/* The store of one machine: an SQLite file, written by a thread of its own. What was acknowledged survives kill -9 and
- * a power cut. Renewals never come here. */
+/* The store of a standalone server: an SQLite file written by a dedicated thread. Acknowledged writes survive kill -9
+ * and power loss. Lease renewals are never written. */
 #ifndef STORE_IO_SQLITE_H
 #define STORE_IO_SQLITE_H
 

@@ -1,12 +1,11 @@
-/* The store's file: SQLite in WAL mode, each commit on disk before it counts.
+/* The file is an SQLite database in WAL mode. A commit succeeds only after it has been synced to disk.
  *
- * The happy path: the lock file is taken, the database opened, looked at before anything is written, brought up to the
- * schema, and, once it is read, marked as in use. Then groups of writes come, each one transaction with one fsync.
+ * Opening takes the lock file, validates the database before writing to it, and migrates the schema. Heartbeats start
+ * once the contents have been loaded. Each group of writes is then one transaction with one fsync.
  *
- * What can go wrong: everything that files can; sqlite_explain says it. A transaction that fails is rolled back and has
- * changed nothing; the next one writes over what may be left of it in the log. SQLite would not notice that somebody
- * removed or replaced the file of a running server, and go on writing to what no name leads to: so each commit
- * looks. */
+ * A failed transaction is rolled back, and the next one overwrites its remains in the WAL. sqlite_error describes the
+ * failure. If the file were removed or replaced, SQLite would keep writing to the unlinked inode, so every commit first
+ * checks that the path still refers to the open file. */
 #include "config.h" /* _GNU_SOURCE */
 
 #include "store/io/sqlite_file.h"
@@ -25,12 +24,12 @@
 #include "store/io/sqlite_rows.h"
 #include "store/io/sqlite_schema.h"
 
-#define BUSY_MS        2000                /* how long a program that has the file locked is waited for */
-#define REVISIONS_FREE (UINT64_C(1) << 36) /* revisions that may be given out between two marks */
-#define WAL_KEEP       "67108864"          /* bytes of the log that are kept after a checkpoint */
+#define BUSY_MS        2000                /* time to wait for another program's database lock */
+#define REVISIONS_FREE (UINT64_C(1) << 36) /* revisions that may be issued between two heartbeats */
+#define WAL_KEEP       "67108864"          /* bytes of the WAL retained after a checkpoint */
 #define CACHE_KIB      "16384"
 #define BOOT_ID_MAX    40
-#define HOLDS_SPARE    1024 /* that may be over before they are looked for */
+#define HOLDS_SPARE    1024 /* minimum number of new `hold` rows before expired ones are purged */
 
 enum statement {
     S_PUT,
@@ -74,14 +73,14 @@ struct sqlite_file {
     sqlite3 *db;
     sqlite3_stmt *statements[N_STATEMENTS];
     int lock_fd;
-    dev_t device; /* of the file that was opened */
+    dev_t device; /* `device` and `inode` identify the opened file. */
     ino_t inode;
-    /* rows when those that are over were last deleted, and how many came since, at most */
+    /* Number of `hold` rows after the last purge, and an upper bound on the rows added since. */
     uint64_t n_holds, n_new_holds;
-    bool is_in_use;    /* was read, or written to: from then on there is a sign of life */
-    uint64_t revision; /* where the registry may begin */
-    uint64_t registry; /* its id */
-    uint64_t away_ms;  /* likewise: since its last mark; UINT64_MAX: unknown */
+    bool is_in_use;    /* Set by the first load or commit; enables heartbeats. */
+    uint64_t revision; /* starting revision for the registry */
+    uint64_t registry;
+    uint64_t away_ms; /* time from the previous server's last heartbeat to the open; UINT64_MAX if unknown */
     char boot_id[BOOT_ID_MAX];
 };
 
@@ -107,8 +106,8 @@ static int explain_path(const char *path, struct err *e)
             : "");
 }
 
-/* Where the file really is: two links to it must not be two locks. It is made if there is none, so that one that leads
- * nowhere yet leads somewhere. */
+/* Builds the lock file's name from the database's real path, so that symlinks to one database share one lock. Creates a
+ * missing database file first, so that a dangling symlink can be resolved. */
 static int lock_path(const struct sqlite_file *f, char **out, struct err *e)
 {
     char *real = realpath(f->path, NULL);
@@ -116,7 +115,7 @@ static int lock_path(const struct sqlite_file *f, char **out, struct err *e)
         int fd = open(f->path, O_RDWR | O_CREAT | O_CLOEXEC, 0640);
         if (fd < 0)
             return explain_path(f->path, e);
-        close(fd); /* now: SQLite's own locks would go with it */
+        close(fd); /* Close before SQLite opens the file; a later close would release its POSIX locks. */
         real = realpath(f->path, NULL);
     }
     if (real == NULL)
@@ -126,7 +125,7 @@ static int lock_path(const struct sqlite_file *f, char **out, struct err *e)
     return n < 0 ? err_set(e, ERR_NOMEM, "out of memory") : 0;
 }
 
-/* Another server on the same file would overwrite what this one acknowledges. */
+/* Locks the file exclusively, because a second server would overwrite writes that this one has acknowledged. */
 static int take_lock(struct sqlite_file *f, struct err *e)
 {
     char *path, holder[24] = "";
@@ -179,7 +178,8 @@ static void read_boot_id(struct sqlite_file *f)
         close(fd);
 }
 
-/* Within one boot by the clock that nobody sets; across boots by the wall clock. */
+/* Returns the age of the heartbeat in row `s`, or UINT64_MAX if unknown. Uses the monotonic clock within the same boot,
+ * and the wall clock otherwise. */
 static uint64_t away_ms(const struct sqlite_file *f, sqlite3_stmt *s)
 {
     const char *boot_id = (const char *)sqlite3_column_text(s, 1);
@@ -199,7 +199,7 @@ static int read_mark(struct sqlite_file *f, struct err *e)
         f->revision = (uint64_t)sqlite3_column_int64(s, 3);
     }
     sqlite3_finalize(s);
-    uint64_t wall_us = clock_wall_us(); /* a file that was put back from a backup does not know of what came after */
+    uint64_t wall_us = clock_wall_us(); /* lower bound, because a restored backup has an outdated revision */
     f->revision = f->revision > wall_us ? f->revision : wall_us;
     return rc == SQLITE_ROW || rc == SQLITE_DONE ? 0 : explain(f, e);
 }
@@ -214,7 +214,7 @@ static int read_registry(struct sqlite_file *f, struct err *e)
     return rc == SQLITE_ROW || rc == SQLITE_DONE ? 0 : explain(f, e);
 }
 
-/* WAL, or nothing: it is what makes a commit one write and one fsync. */
+/* Enables WAL mode, which is required because it reduces a commit to one write and one fsync. */
 static int use_wal(struct sqlite_file *f, struct err *e)
 {
     sqlite3_stmt *s;
@@ -239,7 +239,7 @@ static int prepare(struct sqlite_file *f, struct err *e)
     return 0;
 }
 
-/* Nothing else would ever delete the hold of an id that does not come back. */
+/* Deletes expired re-registration blocks, which would otherwise remain forever if the ID never registers again. */
 static int drop_old_holds(struct sqlite_file *f, struct err *e)
 {
     char sql[96];
@@ -311,7 +311,7 @@ void sqlite_file_close(struct sqlite_file *f)
         sqlite3_finalize(f->statements[i]);
     sqlite3_close(f->db);
     if (f->lock_fd >= 0)
-        close(f->lock_fd); /* the lock file stays: removing it would let two servers lock two files of one name */
+        close(f->lock_fd); /* Keep the lock file: after an unlink, two servers could lock different inodes. */
     free(f->path);
     free(f);
 }
@@ -326,7 +326,8 @@ uint64_t sqlite_file_registry(const struct sqlite_file *f)
     return f->registry;
 }
 
-/* Before the first revision is given out. A start that fails before leaves the sign of life of the server that was. */
+/* Writes the first heartbeat, before any revision is issued. A startup that fails earlier leaves the previous server's
+ * heartbeat intact. */
 static int begin_use(struct sqlite_file *f, struct err *e)
 {
     if (f->is_in_use)
@@ -354,7 +355,7 @@ static int run(struct sqlite_file *f, enum statement which)
 {
     sqlite3_stmt *s = f->statements[which];
     int rc = sqlite3_step(s);
-    (void)sqlite3_reset(s); /* says again what step said */
+    (void)sqlite3_reset(s); /* The result only repeats the error of sqlite3_step. */
     return rc == SQLITE_DONE ? SQLITE_OK : rc;
 }
 
@@ -389,7 +390,7 @@ static int write_put(struct sqlite_file *f, const struct sqlite_write *w)
     sqlite3_bind_int(s, 6, w->priority);
     sqlite3_bind_int64(s, 7, w->lease_ms);
     bind_state(s, 8, w);
-    sqlite3_bind_text(s, 10, w->more, -1, SQLITE_STATIC); /* NULL binds NULL */
+    sqlite3_bind_text(s, 10, w->more, -1, SQLITE_STATIC); /* A NULL pointer binds SQL NULL. */
     int rc = run(f, S_PUT);
     return rc == SQLITE_OK ? end_hold(f, w) : rc;
 }
@@ -446,12 +447,12 @@ static int write_one(struct sqlite_file *f, const struct sqlite_write *w)
         return write_note(f, w);
     case STORE_PASS:
     case STORE_SYNC:
-        break; /* of stores that are shared */
+        break; /* Only shared (cluster) stores receive these operations. */
     }
     return SQLITE_MISUSE;
 }
 
-/* What failed is explained before it is rolled back, which forgets why. */
+/* Commits if `rc` is SQLITE_OK. On failure, captures the error message first, because the rollback clears it. */
 static int finish(struct sqlite_file *f, int rc, struct err *e)
 {
     if (rc == SQLITE_OK)
@@ -496,8 +497,8 @@ int sqlite_file_commit(struct sqlite_file *f, const struct sqlite_write *writes,
     return finish(f, rc, e);
 }
 
-/* Waits for the disk as every commit does, though nobody waits for the mark: a sync that fails loses for good what was
- * written before it, and acknowledged writes behind a mark that is not on disk would be lost with it. */
+/* The heartbeat is synced like any other commit, although no client waits for it. A failed fsync permanently loses
+ * earlier unsynced data, and a lost heartbeat would invalidate the acknowledged writes that follow it in the WAL. */
 int sqlite_file_mark(struct sqlite_file *f, uint64_t revision, struct err *e)
 {
     if (!f->is_in_use)

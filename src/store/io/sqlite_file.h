@@ -1,17 +1,17 @@
-/* The SQLite file of a store: opening it with all that can be wrong with it, its tables, and groups of writes.
+/* The store's SQLite file: opening and validating it, and committing groups of writes.
  *
- * The tables are made for people, too (`sqlite3 -readonly FILE 'SELECT * FROM instance'`):
+ * The tables are meant to be readable by operators (`sqlite3 -readonly FILE 'SELECT * FROM instance'`):
  *
- *     instance   seq (order of registration), service, id, address, port, weight, priority, lease_ms (0: permanent),
- *                state, draining, more (tags, metadata, ports, checks: registry/description_text.h; NULL: none)
- *     hold       service, id, until_ms (wall clock): ids that a DEREGISTER ... HOLD keeps
- *     placed     service, id, state, draining of instances that service files define: they are not in `instance`
- *     server     one row: alive_ms (wall clock), boot_id, boot_ms (clock of that boot) when a server last used the
- *                file; revision, higher than any issued so far
- *     registry   one row: id, which registry this is: random, made with the file
- *     kept       key, value: what the server must go on with beside the registry (store_vtable.keep)
+ *     instance   seq (registration order), service, id, address, port, weight, priority, lease_ms (0 if permanent),
+ *                state, draining, more (tags, metadata, ports and checks as in registry/description_text.h, or NULL)
+ *     hold       service, id, until_ms (wall clock): IDs blocked from re-registration by DEREGISTER ... HOLD
+ *     placed     service, id, state, draining: health of static instances, which are not in `instance`
+ *     server     one row, the last heartbeat: alive_ms (wall clock), boot_id, boot_ms (monotonic clock), and a
+ *                revision higher than any issued so far
+ *     registry   one row: id, the random registry ID generated when the file was created
+ *     kept       key, value: persistent key-value state other than the registry
  *
- * One server at a time: FILE.lock is locked as long as it is open. Not thread-safe: its user sees to that. */
+ * FILE.lock stays locked while the file is open, which excludes other servers. The caller must serialize all calls. */
 #ifndef STORE_IO_SQLITE_FILE_H
 #define STORE_IO_SQLITE_FILE_H
 
@@ -24,45 +24,44 @@
 
 struct sqlite_file;
 
-/* A store_op with all that it points to, so that it may travel between threads. */
+/* A deep copy of a store_op, which can be passed between threads. */
 struct sqlite_write {
-    struct sqlite_write *next; /* of whoever holds it */
+    struct sqlite_write *next; /* next write in the same queue */
     uint64_t ticket, revision, hold_ms;
     enum store_op_kind kind;
     uint8_t state;
     bool is_draining;
-    bool is_done;      /* committed */
-    bool is_wish;      /* of the op */
-    bool is_abandoned; /* completed as failed before the file answered */
+    bool is_done;      /* The transaction succeeded. */
+    bool is_wish;      /* The change takes effect even if the write fails, and is then retried. */
+    bool is_abandoned; /* already reported as failed, because the disk hung during the commit */
     uint16_t port, weight, priority;
     uint32_t lease_ms;
-    const char *service, *id; /* into bytes, as the next two */
-    const char *address;      /* STORE_PUT */
-    const char *more;         /* STORE_PUT; NULL: nothing */
+    const char *service, *id; /* These strings, `address` and `attributes` point into `bytes`. */
+    const char *address;      /* used only by STORE_PUT */
+    const char *more;         /* for STORE_PUT: serialized tags, metadata, ports and checks, or NULL */
     char bytes[];
 };
 
-/* Makes the file if there is none, and brings an older one up to this schema. Errors name the file and say what to do:
- * ERR_IO, ERR_UNAVAILABLE (another server has it), ERR_FORMAT (damaged, foreign, or of a newer server), ERR_NOMEM. */
+/* Opens or creates the file and migrates its schema. Returns 0, ERR_IO, ERR_NOMEM, ERR_UNAVAILABLE if another server
+ * has it open, or ERR_FORMAT if it is corrupt or was written by another program or a newer version. */
 int sqlite_file_open(const char *path, struct sqlite_file **out, struct err *e) MUST_CHECK;
-/* NULL is allowed. */
+/* Closes the file and releases its lock. Accepts NULL. */
 void sqlite_file_close(struct sqlite_file *f);
 
-/* Above all revisions that were given out by a server with this file. Wall-clock microseconds if that is more. */
+/* Returns the starting revision: above all that were issued with this file, and at least the wall clock in µs. */
 uint64_t sqlite_file_revision(const struct sqlite_file *f);
-/* Its id. */
+/* Returns the registry ID stored in the file. */
 uint64_t sqlite_file_registry(const struct sqlite_file *f);
-/* See store_vtable.load. From now on the file is in use. */
+/* Implements store_vtable.load. On success, also writes the first heartbeat. */
 int sqlite_file_load(struct sqlite_file *f, int (*each)(const struct store_record *rec, void *arg), void *arg,
                      struct err *e) MUST_CHECK;
-/* See store_vtable.kept. */
+/* Calls `each` for every key-value entry in the file. Stops at the first error and returns it. */
 int sqlite_file_kept(struct sqlite_file *f, kept_visit *each, void *arg, struct err *e) MUST_CHECK;
-/* All writes of the list, and all values of `kept`, in one transaction that is on disk when it returns 0, or none of
- * them. */
+/* Commits the list of writes and all entries of `kv` atomically. If it returns 0, the transaction is on disk. */
 int sqlite_file_commit(struct sqlite_file *f, const struct sqlite_write *writes, const struct kept *kept,
                        struct err *e) MUST_CHECK;
-/* The sign of life, of a file in use: kill -9 leaves it, a power cut may take the last ones. `revision`: of the
- * registry by now. */
+/* Records the current time and the registry's current `revision`. Does nothing before the first load or commit.
+ * Heartbeats survive kill -9, but the latest may be lost on power failure. */
 int sqlite_file_mark(struct sqlite_file *f, uint64_t revision, struct err *e) MUST_CHECK;
 
 #endif

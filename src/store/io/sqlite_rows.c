@@ -1,7 +1,7 @@
-/* Rows into records, in the order in which the instances were registered.
+/* Converts table rows to store records, in the order in which the instances were registered.
  *
- * What can go wrong: people open the file and change it, so each value is validated as if it came from the network. A
- * row that is wrong ends the load with its name: what was acknowledged is not dropped in silence. */
+ * Operators may edit the file, so every value is validated like network input. An invalid row fails the load with an
+ * error that names it, so that an acknowledged registration is never silently dropped. */
 #include "store/io/sqlite_rows.h"
 
 #include <stdio.h>
@@ -48,10 +48,10 @@ static const char *text_at(sqlite3_stmt *row, int column)
     return text != NULL ? text : "";
 }
 
-/* One row of `instance`: columns as in sqlite_rows_load. */
+/* Reads one row of the `instance` table. The column order is that of the query in sqlite_rows_load. */
 static int read_instance(struct loader *l, struct store_record *rec, struct err *e)
 {
-    /* What was registered under the limits of then is kept under the limits of now. */
+    /* Apply no limits, so that stored instances survive when the configured limits are lowered. */
     static const struct description_limits all = {UINT16_MAX, UINT16_MAX, UINT16_MAX, UINT16_MAX, UINT32_MAX};
     sqlite3_stmt *row = l->row;
     int64_t lease_ms = sqlite3_column_int64(row, 6);
@@ -77,7 +77,7 @@ static int read_instance(struct loader *l, struct store_record *rec, struct err 
     return rc;
 }
 
-/* A row that somebody made wrong: nothing that was acknowledged is dropped in silence. */
+/* Builds the error for an invalid row. The message names the row, so that the operator can fix or delete it. */
 static int refuse_row(struct loader *l, const char *table, const struct store_record *rec, int rc, struct err *e)
 {
     if (rc == ERR_NOMEM)
@@ -118,7 +118,7 @@ static int read_hold(struct loader *l, struct store_record *rec, struct err *e)
     int64_t until_ms = sqlite3_column_int64(l->row, 2), now_ms = (int64_t)(clock_wall_us() / 1000);
     rec->service = text_at(l->row, 0);
     rec->id = text_at(l->row, 1);
-    rec->hold_ms = until_ms > now_ms ? (uint64_t)(until_ms - now_ms) : 1; /* it ended just now */
+    rec->hold_ms = until_ms > now_ms ? (uint64_t)(until_ms - now_ms) : 1; /* 1 ms if the block has just expired */
     return 0;
 }
 

@@ -1,4 +1,4 @@
-/* Reading all that the store's file holds. */
+/* Reads the contents of the store's SQLite file. */
 #ifndef STORE_IO_SQLITE_ROWS_H
 #define STORE_IO_SQLITE_ROWS_H
 
@@ -9,14 +9,14 @@
 
 struct sqlite_source {
     sqlite3 *db;
-    const char *path; /* for errors */
-    uint64_t away_ms; /* for the records */
+    const char *path; /* file name for error messages */
+    uint64_t away_ms; /* time since the last heartbeat; copied into the loaded records */
 };
 
-/* See store_vtable.load. */
+/* Implements store_vtable.load. Returns ERR_FORMAT if a row is invalid. */
 int sqlite_rows_load(const struct sqlite_source *from, int (*each)(const struct store_record *rec, void *arg),
                      void *arg, struct err *e) MUST_CHECK;
-/* See store_vtable.kept. */
+/* Calls `each` for every key-value entry in the file. Stops at the first error and returns it. */
 int sqlite_rows_kept(const struct sqlite_source *from, kept_visit *each, void *arg, struct err *e) MUST_CHECK;
 
 #endif

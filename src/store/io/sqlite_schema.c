@@ -1,8 +1,8 @@
-/* Which schema a file has, and the steps from any older one to this: an empty file is one of version 0, so a new file
- * and an old one come the same way. Each step and its number are one transaction.
+/* Detects the file's schema version and migrates it. An empty file has version 0, so new and old files take the same
+ * path. Each migration updates the version number in the same transaction.
  *
- * What can go wrong: the file is of another program (its application_id or tables are not ours), of a newer rollcalld,
- * damaged, or no database at all. Then nothing is written to it. */
+ * Nothing is written to a file that belongs to another program (judged by its application_id and tables), comes from a
+ * newer rollcalld, is corrupt, or is not a database. */
 #include "store/io/sqlite_schema.h"
 
 #include <errno.h>
@@ -10,9 +10,9 @@
 #include <stdio.h>
 #include <string.h>
 
-#define APPLICATION_ID 0x726f6c6c /* "roll"; file(1) shows it */
+#define APPLICATION_ID 0x726f6c6c /* "roll" in ASCII; file(1) displays this ID */
 
-/* steps[n] leads from version n to n + 1. Never edited once released: a change is another step. */
+/* migrations[n] upgrades version n to n + 1. Never edit a released migration; add a new one instead. */
 static const char *const steps[] = {
     "CREATE TABLE server (id INTEGER PRIMARY KEY CHECK (id = 1), alive_ms INTEGER NOT NULL, boot_id TEXT NOT NULL, "
     "boot_ms INTEGER NOT NULL, revision INTEGER NOT NULL) STRICT;"
@@ -22,7 +22,7 @@ static const char *const steps[] = {
     "CREATE UNIQUE INDEX instance_name ON instance (" SQL_NAME ");"
     "CREATE TABLE hold (service TEXT NOT NULL, id TEXT NOT NULL, until_ms INTEGER NOT NULL) STRICT;"
     "CREATE UNIQUE INDEX hold_name ON hold (" SQL_NAME ");",
-    /* IF NOT EXISTS: it was part of the first step once */
+    /* IF NOT EXISTS is needed because the first migration used to create this table. */
     "CREATE TABLE IF NOT EXISTS placed (service TEXT NOT NULL, id TEXT NOT NULL, state TEXT NOT NULL, draining INTEGER "
     "NOT NULL) STRICT;"
     "CREATE UNIQUE INDEX IF NOT EXISTS placed_name ON placed (" SQL_NAME ");",
@@ -39,7 +39,7 @@ static int damaged(const char *path, const char *what, struct err *e)
         what, path);
 }
 
-/* A full disk is SQLITE_FULL only where SQLite writes pages; where it makes room for its shared memory it is this. */
+/* Describes SQLITE_IOERR. SQLite also uses it, instead of SQLITE_FULL, if the disk fills while the -shm file grows. */
 static int explain_io(sqlite3 *db, const char *path, struct err *e)
 {
     int why = sqlite3_system_errno(db);
@@ -84,11 +84,11 @@ static int number_of(sqlite3 *db, const char *sql, int *out)
     if (rc == SQLITE_OK)
         rc = sqlite3_step(s);
     *out = rc == SQLITE_ROW ? sqlite3_column_int(s, 0) : 0;
-    (void)sqlite3_finalize(s); /* says again what step said */
+    (void)sqlite3_finalize(s); /* The result only repeats the error of sqlite3_step. */
     return rc == SQLITE_ROW ? SQLITE_OK : rc;
 }
 
-/* What SQLite finds wrong in the pages. Without this, damage would be found by a write in the middle of the night. */
+/* Runs SQLite's quick_check, so that corruption is detected at startup and not by some later write. */
 static int check_pages(sqlite3 *db, const char *path, struct err *e)
 {
     sqlite3_stmt *s;
@@ -96,7 +96,7 @@ static int check_pages(sqlite3 *db, const char *path, struct err *e)
     if (rc == SQLITE_OK)
         rc = sqlite3_step(s);
     const char *found = rc == SQLITE_ROW ? (const char *)sqlite3_column_text(s, 0) : NULL;
-    const char *line = found != NULL ? strchr(found, '\n') : NULL; /* behind a heading, "*** in database main ***" */
+    const char *line = found != NULL ? strchr(found, '\n') : NULL; /* skip the heading "*** in database main ***" */
     int code = 0;
     if (found == NULL)
         code = sqlite_explain(db, path, e);
@@ -116,7 +116,7 @@ static int step_up(sqlite3 *db, int from)
         rc = sqlite3_exec(db, steps[from], NULL, NULL, NULL);
     if (rc == SQLITE_OK)
         rc = sqlite3_exec(db, number, NULL, NULL, NULL);
-    return rc; /* closing the file takes back a step that was not finished */
+    return rc; /* After an error, closing the database rolls the incomplete migration back. */
 }
 
 int sqlite_schema_apply(sqlite3 *db, const char *path, struct err *e)

@@ -1,4 +1,4 @@
-/* The schema of the store's file, and what can be wrong with a file that is to be one. */
+/* Schema migration, validation and error messages for the store's SQLite file. */
 #ifndef STORE_IO_SQLITE_SCHEMA_H
 #define STORE_IO_SQLITE_SCHEMA_H
 
@@ -6,16 +6,16 @@
 
 #include "base/err.h"
 
-/* The comparison of names (case is folded and '_' equals '-') in SQL; ids have no '_'. */
+/* SQL expressions that compare names case-insensitively and treat '_' as '-'. Instance IDs contain no '_'. */
 #define SQL_SERVICE_IS  "replace(service, '_', '-') COLLATE NOCASE"
 #define SQL_ID_IS       "id COLLATE NOCASE"
-#define SQL_NAME        SQL_SERVICE_IS ", " SQL_ID_IS /* of an index, and of a conflict with it */
+#define SQL_NAME        SQL_SERVICE_IS ", " SQL_ID_IS /* key of the unique indexes and of ON CONFLICT */
 #define SQL_WHERE_NAMED " WHERE " SQL_SERVICE_IS " = replace(?1, '_', '-') AND " SQL_ID_IS " = ?2"
 
-/* ERR_FORMAT unless the database is empty, or one of ours and whole (looked through at some 1 GB/s); then makes it one
- * of this schema. */
+/* Checks the database's integrity (at about 1 GB/s) and migrates it to the current schema. Returns ERR_FORMAT unless it
+ * is empty or an intact rollcall database of a supported version. */
 int sqlite_schema_apply(sqlite3 *db, const char *path, struct err *e) MUST_CHECK;
-/* What SQLite says of its last failure on `db`, with what an operator can do about it. */
+/* Converts the last SQLite error on `db` to an ERR_* code and a message with advice for the operator. */
 int sqlite_explain(sqlite3 *db, const char *path, struct err *e);
 
 #endif

@@ -1,5 +1,5 @@
-/* See heap.h. The linker sends every malloc, calloc, realloc, strdup and free of the test's objects here; the countdown
- * decides whether the real one is asked. */
+/* See heap.h. The linker redirects the test's malloc, calloc, realloc, strdup and free calls to this file. A countdown
+ * decides whether an allocation fails or goes to libc. */
 #include "tests/lib/c/heap.h"
 
 #include <malloc.h>
@@ -86,7 +86,7 @@ static bool is_refused(void)
     return true;
 }
 
-/* glibc keeps the size of a block in a word before it. */
+/* Returns the size of a block, including the size word that glibc stores in front of it. */
 static long bytes_of(void *p)
 {
     return p != NULL ? (long)(malloc_usable_size(p) + sizeof(size_t)) : 0;

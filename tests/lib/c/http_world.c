@@ -1,4 +1,4 @@
-/* What http/io/server does with a loop and sockets, done with texts and a clock that the test moves. */
+/* Stands in for http/io/server: strings replace the sockets, and the test advances the clock. */
 #include "tests/lib/c/http_world.h"
 
 #include <stdlib.h>
@@ -13,10 +13,10 @@
 
 #define STEP_MS        100
 #define START_REVISION 1000
-#define STREAM_BUDGET  100 /* small: a list is written in many pieces */
+#define STREAM_BUDGET  100 /* Bytes per chunk; small, so that streamed responses need many chunks. */
 #define RUNS_MAX       10000
 
-/* ── a publisher that publishes nothing ── */
+/* ── stub publisher ── */
 
 void publish_effect(struct publisher *p, const struct effect *x, bool can_wait)
 {
@@ -32,7 +32,7 @@ uint64_t publish_next_ms(const struct publisher *p)
     return UINT64_MAX;
 }
 
-/* ── hooks ── */
+/* ── core callbacks ── */
 
 static void on_reply(void *arg, const struct effect *reply)
 {
@@ -59,7 +59,7 @@ static void on_change(void *arg, const struct effect *x)
     (void)http_server_changed(&w->server, x);
 }
 
-/* ── life ── */
+/* ── setup and teardown ── */
 
 void http_world_init(struct http_world *w, const char *tokens)
 {
@@ -147,7 +147,7 @@ static void pump(struct http_world *w, struct http_call *call)
     }
 }
 
-/* Runs until there is a reply. */
+/* Runs the request handler until it has produced a response. */
 static void run(struct http_world *w, struct http_call *call)
 {
     w->outcome = http_call_run(call, NULL, false);

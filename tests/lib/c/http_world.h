@@ -1,11 +1,10 @@
-/* HTTP without a socket: a real registry, memory store and core on virtual time, and requests that are texts. For tests
- * of the handlers and for the fuzz harness.
+/* Fixture for the HTTP handler tests and the fuzz harness. It runs a real registry, memory store and core on virtual
+ * time, and takes requests as strings instead of reading a socket.
  *
- *     struct http_world w;
- *     http_world_init(&w, NULL);
- *     assert_int_equal(http_ask(&w, "PUT /v1/agent/service/register", "{\"Name\":\"web\",\"Port\":80}"), 200);
- *     assert_non_null(strstr(w.text, ...));
- */
+ *     struct http_fixture w;
+ *     http_fixture_init(&w, NULL);
+ *     int status = http_fetch(&w, "PUT /v1/agent/service/register", "{\"Name\":\"web\",\"Port\":80}");
+ *     assert_non_null(strstr(w.text, ...)); */
 #ifndef TESTS_LIB_C_HTTP_WORLD_H
 #define TESTS_LIB_C_HTTP_WORLD_H
 
@@ -25,24 +24,25 @@ struct http_world {
     struct http_server server;
     struct http_waiters waiters;
     struct http_tokens *tokens;
-    const struct effect *answer; /* within a reply of the core */
-    struct http_call *asking;    /* whose event the core has */
-    enum http_outcome outcome;   /* of its latest run */
-    struct http_reply *reply;    /* to the latest request; NULL: there was no memory for one */
-    const char *text;            /* its body; "" */
+    const struct effect *answer; /* Unused. */
+    struct http_call *asking;    /* The call that is waiting for the core's reply, or NULL. */
+    enum http_outcome outcome;   /* Result of the latest http_call_run. */
+    struct http_reply *reply;    /* Response to the latest request, or NULL if memory ran out. */
+    const char *text;            /* Response body, or "" if there is none. */
     struct buf body;
-    unsigned n_pieces; /* in which it was made, if it is a list */
+    unsigned n_pieces; /* Number of chunks in which a streamed response was generated. */
 };
 
-/* `tokens`: text of a file of tokens, or NULL. Aborts when it cannot be made. */
+/* `tokens` is the contents of an API token file, or NULL to disable authentication. Aborts on failure. */
 void http_world_init(struct http_world *w, const char *tokens);
 void http_world_fini(struct http_world *w);
-/* One request, "METHOD TARGET", to its end: what waits for a change gets none, and ends by its time. Returns the
- * status; 0: there was no memory for a reply. */
+/* Runs one request to completion. `line` has the form "METHOD TARGET". A blocking query runs until its timeout. Returns
+ * the HTTP status, or 0 if there was no memory for a response. */
 int http_ask(struct http_world *w, const char *line, const char *body);
 int http_ask_as(struct http_world *w, const char *token, const char *line, const char *body);
-const char *http_header(const struct http_world *w, const char *name); /* of the latest reply; NULL: none */
-/* Time passes, with a turn after each 100 ms. */
+/* Returns the value of a header of the latest response, or NULL if it is absent. */
+const char *http_header(const struct http_world *w, const char *name);
+/* Advances virtual time, running an event loop iteration every 100 ms. */
 void http_advance(struct http_world *w, uint64_t ms);
 
 #endif

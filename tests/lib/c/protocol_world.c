@@ -1,4 +1,4 @@
-/* What protocol/io/server does with a loop and sockets, done with a buffer and a clock that the test moves. */
+/* Stands in for protocol/io/server: buffers replace the socket, and the test advances the clock. */
 #include "tests/lib/c/protocol_world.h"
 
 #include <stdlib.h>
@@ -12,7 +12,7 @@
 #define OUTPUT_MAX     (1024 * 1024)
 #define START_REVISION 1000
 
-/* ── a publisher that publishes nothing ── */
+/* ── stub publisher ── */
 
 void publish_effect(struct publisher *p, const struct effect *x, bool can_wait)
 {
@@ -34,7 +34,7 @@ int publish_describe(const struct publisher *p, const char *service, struct desc
     return description_new(in, limits, out, e);
 }
 
-/* There are no regions. */
+/* The stub publisher has no regions configured. */
 const char *publish_region_of(const struct publisher *p, const struct instance *i)
 {
     return NULL;
@@ -55,7 +55,7 @@ void publish_shares(struct publisher *p, const struct service *s, struct publish
     out->n = 0;
 }
 
-/* The first one served; the world stands in for the publisher. */
+/* Picks the first matching instance that DNS would serve. `p` actually points to the fixture. */
 int publish_pick(struct publisher *p, const struct publish_wanted *wanted, struct publish_pick *out, struct err *e)
 {
     const struct protocol_world *w = (const struct protocol_world *)p;
@@ -75,7 +75,7 @@ int publish_pick(struct publisher *p, const struct publish_wanted *wanted, struc
     return err_set(e, ERR_NOTFOUND, "%u registered, 0 served", s->n_registered);
 }
 
-/* ── hooks ── */
+/* ── callbacks ── */
 
 static struct resp_writer writer(struct protocol_world *w)
 {
@@ -115,7 +115,7 @@ static void on_keep(void *arg, const char *key, const void *value, size_t len)
     must(store_memory.keep(w->store, key, value, len) == 0);
 }
 
-/* ── life ── */
+/* ── setup and teardown ── */
 
 static void connect_client(struct protocol_world *w, uint64_t id)
 {
@@ -158,7 +158,8 @@ void protocol_world_init(struct protocol_world *w, const char *password)
 {
     static const struct service_policy policy = {.ttl_s = 5, .max_answers = 8};
     struct core_hooks hooks = {.arg = w, .probe = on_probe, .changed = on_changed, .change = on_change};
-    const struct notify_hooks notify_hooks = {.arg = w, .keep = on_keep}; /* there are no notifiers */
+    /* The fixture configures no notifiers, so it needs only the callback that saves state. */
+    const struct notify_hooks notify_hooks = {.arg = w, .keep = on_keep};
     struct err e;
 
     memset(w, 0, sizeof(*w));
@@ -269,7 +270,7 @@ static void run(struct protocol_world *w, const struct command *cmd)
     buf_fini(&aside);
 }
 
-/* True: the list is written. */
+/* Writes the next chunk of a LIST reply. Returns true when the reply is complete. */
 static bool listing_rest(struct protocol_world *w)
 {
     struct resp_writer out = writer(w);
@@ -281,7 +282,7 @@ static bool listing_rest(struct protocol_world *w)
     return true;
 }
 
-/* One request of w->in; false if there is none. */
+/* Processes one request from w->in. Returns false if no complete request is buffered or the connection is closed. */
 static bool step(struct protocol_world *w)
 {
     const struct command *cmd;

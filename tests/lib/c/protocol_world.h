@@ -1,10 +1,10 @@
-/* The rollcall protocol without a socket: a real registry, memory store, history and core on virtual time, one
- * connection that is a buffer, and a publisher that only picks. For tests of the verbs and for the fuzz harness.
+/* Fixture for the protocol command tests and the fuzz harness. It runs a real registry, memory store, change log and
+ * core on virtual time. Two buffers replace the client's socket, and a stub publisher implements only instance
+ * selection.
  *
- *     struct protocol_world w;
- *     protocol_world_init(&w, NULL);
- *     assert_string_equal(protocol_say(&w, "RENEW web a\n"), "-NOLEASE ...\r\n");
- */
+ *     struct protocol_fixture w;
+ *     protocol_fixture_init(&w, NULL);
+ *     assert_string_equal(protocol_exchange(&w, "RENEW web a\n"), "-NOLEASE ...\r\n"); */
 #ifndef TESTS_LIB_C_PROTOCOL_WORLD_H
 #define TESTS_LIB_C_PROTOCOL_WORLD_H
 
@@ -19,7 +19,7 @@ struct protocol_world {
     struct registry *registry;
     struct store *store;
     struct health *health;
-    struct hosts *hosts; /* the test resolves them, or nobody does */
+    struct hosts *hosts; /* Host names stay unresolved unless the test supplies their addresses. */
     struct residents *residents;
     struct changes *changes;
     struct notices *notices;
@@ -27,7 +27,7 @@ struct protocol_world {
     struct core *core;
     struct loop_time time;
     struct command_server server;
-    /* the connection */
+    /* State of the single client connection. */
     struct command_client client;
     struct reply_fifo owed;
     struct resp_progress progress;
@@ -36,18 +36,19 @@ struct protocol_world {
     bool is_closed;
 };
 
-#define PROTOCOL_WORLD_HISTORY 8 /* changes that are kept */
+#define PROTOCOL_WORLD_HISTORY 8 /* Number of entries that the change log retains. */
 
-/* Aborts when it cannot be made. */
+/* `password` is NULL to disable authentication. Aborts on failure. */
 void protocol_world_init(struct protocol_world *w, const char *password);
 void protocol_world_fini(struct protocol_world *w);
-/* A new connection in place of the former one; its session ends. */
+/* Closes the client connection, which ends its session, and opens a new one. */
 void protocol_reconnect(struct protocol_world *w);
-/* Bytes from the client, then a turn, then what the watch has to say. Replies append to w->out. */
+/* Processes bytes from the client and runs one event loop iteration. Appends the replies, followed by any WATCH events,
+ * to w->out. */
 void protocol_feed(struct protocol_world *w, const void *data, size_t len);
-/* The same for a text; returns all output since the last call, as a string. */
+/* Clears w->out, passes `text` to protocol_feed and returns the resulting output as a string. */
 const char *protocol_say(struct protocol_world *w, const char *text);
-/* Time passes, in steps of at most 100 ms, with a turn after each. */
+/* Advances virtual time in steps of at most 100 ms, running an event loop iteration after each step. */
 void protocol_advance(struct protocol_world *w, uint64_t ms);
 
 #endif

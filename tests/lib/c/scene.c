@@ -1,4 +1,4 @@
-/* The set-up of tests of the DNS engine; see scene.h. */
+/* Fixture for tests of DNS responses; see dns_fixture.h. */
 #include "tests/lib/c/scene.h"
 
 #include <arpa/inet.h>
@@ -33,7 +33,8 @@ static const struct registry_options registry_defaults = {
 
 /* ── registry ── */
 
-/* All effects of a step before the next one, which frees what is gone. Moves what is to be committed to the front. */
+/* Applies the effects of one registry step. This must finish before the next step, which frees removed objects. Moves
+ * the store writes to the front of the list and returns their number. */
 static size_t carry_out_effects(struct scene *s)
 {
     size_t n_commits = 0;
@@ -63,8 +64,8 @@ static size_t carry_out_effects(struct scene *s)
     return n_commits;
 }
 
-/* Commits in the order in which they were proposed, those that follow from one (a lost instance that drains is removed)
- * after it. */
+/* Applies all effects and commits store writes in submission order. A commit can cause further writes (such as removing
+ * a draining instance whose lease has expired), which join the end of the queue. */
 static void carry_out(struct scene *s)
 {
     uint64_t *tickets = NULL;
@@ -252,7 +253,7 @@ void scene_fini(struct scene *s)
         zone_free(s->zones[i]);
 }
 
-/* ── questions ── */
+/* ── queries ── */
 
 static void write_subnet(struct wire_writer *w, const char *subnet)
 {
@@ -312,7 +313,8 @@ void scene_ask_again(struct scene *s, struct answer_reader *reader, const struct
         CHECK(item->len == 0);
         again.round += item->is_wanted;
         CHECK(scene_flush(s) == 0);
-        if (rq->is_tcp) /* connections keep the query, with options that only matter there */
+        /* Like a TCP connection, retry with the original query, which includes the TCP-only EDNS options. */
+        if (rq->is_tcp)
             memcpy(item->packet, query, len);
         item->len = rq->is_tcp ? len : item->again;
         item->again = 0;

@@ -1,12 +1,14 @@
-/* A registry, a publisher and published answers without loop, clock or store, for tests of the DNS engine:
+/* Fixture for tests of DNS responses: a registry, a publisher and the answer database, without an event loop, a real
+ * clock or a store.
  *
- *     struct scene s;
- *     scene_init(&s, &(struct scene_options){0});          // service.local, default policy, two readers
- *     scene_add(&s, "web", &(struct scene_instance){.id = "a", .address = "10.0.0.1"});
- *     scene_flush(&s);
- *     size_t len = scene_ask(&s, "web.service.local", DNS_A);   // the answer is s.packet
+ *     struct dns_fixture s;
+ *     dns_fixture_init(&s, &(struct dns_fixture_options){0});   // service.local, default policy, two readers
+ *     dns_fixture_add(&s, "web", &(struct test_instance){.id = "a", .address = "10.0.0.1"});
+ *     dns_fixture_flush(&s);
+ *     size_t len = dns_fixture_lookup(&s, "web.service.local", DNS_A);   // the response is in s.packet
  *
- * Commits succeed at once. Time is s.now_ms and moves only by scene_advance. Failures of the set-up abort the test. */
+ * Writes commit immediately. The current time is s.now_ms, which dns_fixture_advance moves. Setup errors abort the
+ * test. */
 #ifndef TESTS_LIB_C_SCENE_H
 #define TESTS_LIB_C_SCENE_H
 
@@ -16,32 +18,34 @@
 
 #define SCENE_DOMAINS  4
 #define SCENE_START_MS 100000
-#define SCENE_LAG_MS   777000 /* clock_mono_ms less the lease clock */
+#define SCENE_LAG_MS   777000 /* How far the monotonic clock is ahead of the lease clock. */
 
 struct scene_options {
-    const char *domains[SCENE_DOMAINS]; /* none: "service.local" */
-    const char *zones[SCENE_DOMAINS];   /* text of the zone files; NULL: none */
-    struct service_policy policy;       /* ttl_s 0: the default of [dns] ttl */
-    uint32_t negative_ttl_s;            /* 0: 5 */
+    const char *domains[SCENE_DOMAINS]; /* Domains to serve; defaults to "service.local". */
+    const char *zones[SCENE_DOMAINS];   /* Zone file contents for each domain, or NULL. */
+    struct service_policy policy;       /* If policy.ttl_s is 0, the default policy is used instead. */
+    uint32_t negative_ttl_s;            /* 0 selects the default of 5 s. */
     bool has_ra, no_chaos;
-    const char *cluster; /* a part of a domain that another cluster has; NULL: none */
-    uint8_t failover;    /* of services that nobody has heard of; 0: none. With it others may have one, too */
+    const char *cluster; /* Subdomain that a remote cluster serves, or NULL. */
+    /* Number of the remote cluster that queries for unknown services fail over to. 0 disables failover for all
+     * services. */
+    uint8_t failover;
     struct regions_options regions;
 };
 
 struct scene_instance {
-    const char *id, *address;        /* address: "v4", "v6" or "v4,v6" */
-    unsigned port, weight, priority; /* 0: 80, 1, 0 */
-    uint32_t lease_ms;               /* 0: permanent */
+    const char *id, *address;        /* `address` is an IPv4 address, an IPv6 address, or both with a comma. */
+    unsigned port, weight, priority; /* If left at 0, port defaults to 80 and weight to 1. */
+    uint32_t lease_ms;               /* Lease duration, or 0 for a permanent instance. */
     const char *tags[8];
     struct meta meta[8];
     struct port_input ports[8];
-    const char *check; /* a ttl check: starts as `starting` */
+    const char *check; /* Optional TTL health check; the initial state is then `starting`. */
     const char *region;
-    struct region_input reached_by[4]; /* ADDR */
+    struct region_input reached_by[4]; /* Per-region addresses (the ADDR option of REGISTER). */
 };
 
-/* heap_fail_at and heap_reset, for programs that are linked with them. */
+/* Pointers to heap_fail_at and heap_reset. Only test programs that link heap.c can supply them. */
 struct scene_heap {
     void (*fail_at)(unsigned n);
     bool (*reset)(void);
@@ -54,12 +58,13 @@ struct scene {
     struct effects effects;
     struct zone *zones[SCENE_DOMAINS];
     uint64_t now_ms;
-    int code;                                          /* of the last reply */
-    bool can_wait;                                     /* nobody waits for what the next events change */
-    void (*change)(void *arg, const struct effect *x); /* told of each EFFECT_CHANGE; NULL: nobody is */
+    int code;      /* Result code of the registry's latest reply. */
+    bool can_wait; /* Lets the publisher defer the following changes, as if no client were waiting for them. */
+    void (*change)(void *arg, const struct effect *x); /* Optional callback for each EFFECT_CHANGE. */
     void *change_arg;
-    /* Only with `heap`: the n-th allocation, counted from 1, of the next effect or configuration
-     * fails; 0: none. fail_configure_at becomes 0 when there were fewer. */
+    /* Allocation failure injection; requires `heap`. The n-th allocation (counted from 1) fails while an effect is
+     * published or the publisher is configured; 0 disables this. fail_configure_at is reset to 0 if configuring made
+     * fewer allocations. */
     const struct scene_heap *heap;
     unsigned fail_effects_at, fail_configure_at;
     uint8_t packet[DNS_TCP_MAX];
@@ -67,45 +72,47 @@ struct scene {
 
 void scene_init(struct scene *s, const struct scene_options *o);
 void scene_fini(struct scene *s);
-/* Configures again, as a reload does. Returns publish_configure's result. */
+/* Reconfigures the publisher, as a reload does. Returns the result of publish_configure. */
 int scene_configure(struct scene *s, const struct scene_options *o);
-/* Feeds an event and carries out what follows. */
+/* Submits an event to the registry and applies all resulting effects. */
 void scene_event(struct scene *s, struct event *ev);
 void scene_add(struct scene *s, const char *service, const struct scene_instance *i);
 void scene_remove(struct scene *s, const char *service, const char *id);
 void scene_renew(struct scene *s, const char *service, const char *id);
 void scene_report(struct scene *s, const char *service, const char *id, enum check_status status);
 void scene_drain(struct scene *s, const char *service, const char *id, bool off);
-void scene_advance(struct scene *s, uint64_t ms); /* in steps, with the deadlines in between */
+/* Advances time in steps of 50 ms, running due timers and publishing changes after each step. */
+void scene_advance(struct scene *s, uint64_t ms);
 int scene_flush(struct scene *s);
-/* Sections as the configuration would give them. */
+/* Sets the default service policy and the per-service configuration sections. */
 void scene_policy(struct scene *s, const struct service_policy *defaults, const struct service_section *sections,
                   size_t n);
 
-/* ── questions ── */
+/* ── queries ── */
 
 struct scene_query {
     const char *name;
-    uint16_t type, class; /* class 0: IN */
+    uint16_t type, class; /* A class of 0 means IN. */
     bool has_edns, is_do, is_tcp;
     uint16_t udp_size;
-    uint16_t option; /* an EDNS option of this code, with the bytes 1 to 8; 0: none */
+    uint16_t option; /* Code of an EDNS option to add (its data is the bytes 1 to 8), or 0 for none. */
     bool is_refused;
     bool no_rd;
     unsigned reader;
-    const char *from;   /* an IPv4 or IPv6 address; NULL: unknown */
-    const char *subnet; /* client subnet, as "10.1.2.0/24"; NULL: none */
+    const char *from;   /* The client's IPv4 or IPv6 address, or NULL if unknown. */
+    const char *subnet; /* EDNS Client Subnet, such as "10.1.2.0/24", or NULL for none. */
 };
 
-/* Writes the query; returns its length. */
+/* Encodes the query into `packet` and returns its length. */
 size_t scene_query(uint8_t *packet, const struct scene_query *q);
-/* As long as the answer of `item` is not built: a flush, and it is asked again, as worker and control thread do.
- * `query`: as it came. */
+/* Completes a deferred query: runs the publisher and retries `item` until its response template has been built, as the
+ * control thread and a worker would. `query` is the original message. */
 void scene_ask_again(struct scene *s, struct answer_reader *reader, const struct answer_request *rq,
                      struct answer_item *item, const uint8_t *query, size_t len);
-/* Asks; the answer is in s->packet. */
+/* Runs the query, leaves the response in s->packet and returns its length. */
 size_t scene_query_ask(struct scene *s, const struct scene_query *q);
-size_t scene_ask(struct scene *s, const char *name, uint16_t type); /* UDP, EDNS 1232 */
+/* Runs a UDP query with an EDNS payload size of 1232; see dns_fixture_query. */
+size_t scene_ask(struct scene *s, const char *name, uint16_t type);
 
 struct scene_header {
     uint16_t id, flags, qd, an, ns, ar;

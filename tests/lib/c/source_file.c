@@ -1,4 +1,4 @@
-/* See source_file.h. Nothing is expected to go wrong: a file that is not there fails the test that asked for it. */
+/* Reads files from the source tree; see source_file.h. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>

@@ -1,4 +1,4 @@
-/* A binary heap of timers, each of which knows its place, so that it can be moved. */
+/* Timers are stored in a binary heap. Each timer records its heap position so that it can be rescheduled or removed. */
 #include "tests/lib/c/virtual_time.h"
 
 #include <stdlib.h>
@@ -92,7 +92,7 @@ bool vtime_step(struct vtime *v, uint64_t until_us)
     if (t->host != NULL && !t->host->is_stopped && t->host->awake != NULL) {
         t->host->awake(t->host);
         if (v->n == 0 || v->heap[0] != t || t->due_us > v->now_us)
-            return true; /* that has made it needless */
+            return true; /* After the on_wake callback, this timer is no longer the next one due. */
     }
     vtimer_disarm(t);
     if (t->host != NULL && t->host->is_stopped)

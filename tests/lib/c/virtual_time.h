@@ -1,11 +1,11 @@
-/* Virtual time for whole clusters in one process: timers that fire in the order in which they are due, those of one
- * moment in the order in which they were armed. A timer may belong to a process that can be stopped (SIGSTOP): what is
- * due meanwhile waits, as packets and deadlines do, and fires in its order when the process goes on.
+/* Virtual time, for simulating a whole cluster in one process. Timers fire in deadline order, and those with equal
+ * deadlines in the order in which they were armed. A timer may belong to a simulated process. While that process is
+ * stopped (as by SIGSTOP), its due timers are queued; they fire in order when it resumes.
  *
  *     struct vtime time;
  *     vtime_init(&time);
- *     vtimer_init(&job->timer, &time, NULL, on_job);      // fire: CONTAINER_OF(timer, struct job, timer)
- *     vtimer_arm(&job->timer, 1500);                      // in 1.5 ms
+ *     vtimer_init(&job->timer, &time, NULL, on_job);      // on_job uses CONTAINER_OF(timer, struct job, timer)
+ *     vtimer_arm(&job->timer, 1500);                      // fires in 1.5 ms
  *     while (vtime_step(&time, end_us))
  *         ; */
 #ifndef TESTS_LIB_C_VIRTUAL_TIME_H
@@ -26,25 +26,26 @@ struct vtime {
     size_t n, cap;
 };
 
-/* A process that may be stopped. */
+/* A simulated process that can be stopped and resumed. */
 struct vhost {
     bool is_stopped;
-    struct list waiting;            /* timers that were due meanwhile */
-    void (*awake)(struct vhost *h); /* before each of its timers fires; NULL: nothing */
+    struct list waiting;            /* Timers that became due while the process was stopped. */
+    void (*awake)(struct vhost *h); /* Optional; called before each timer of the process fires. */
 };
 
 struct vtimer {
     struct vtime *time;
-    struct vhost *host; /* NULL: nobody can stop it */
+    struct vhost *host; /* Process that owns the timer, or NULL if the timer is never suspended. */
     uint64_t due_us, order;
-    size_t place; /* in the heap, from 1; 0: not there */
+    size_t place; /* 1-based index in the timer heap, or 0 if not in the heap. */
     struct list link;
     void (*fire)(struct vtimer *t);
 };
 
 void vtime_init(struct vtime *v);
-void vtime_fini(struct vtime *v); /* timers that are armed are forgotten */
-/* Fires the next timer that is due until then. False: there is none, and it is `until_us` now. */
+void vtime_fini(struct vtime *v); /* Discards armed timers without firing them. */
+/* Advances to the next timer that is due by `until_us` and fires it. If there is none, advances to `until_us` and
+ * returns false. */
 bool vtime_step(struct vtime *v, uint64_t until_us);
 
 void vhost_init(struct vhost *h);
@@ -52,11 +53,11 @@ void vhost_stop(struct vhost *h);
 void vhost_go_on(struct vhost *h);
 
 void vtimer_init(struct vtimer *t, struct vtime *v, struct vhost *h, void (*fire)(struct vtimer *t));
-void vtimer_arm(struct vtimer *t, uint64_t in_us); /* also if it is armed: moves it */
-void vtimer_disarm(struct vtimer *t);              /* harmless if it is not */
+void vtimer_arm(struct vtimer *t, uint64_t in_us); /* Reschedules the timer if it is already armed. */
+void vtimer_disarm(struct vtimer *t);              /* Does nothing if the timer is not armed. */
 bool vtimer_is_armed(const struct vtimer *t);
 
-/* True n times of a thousand. */
+/* Returns true with a probability of permille / 1000. */
 static inline bool rng_chance(struct rng *r, uint32_t permille)
 {
     return rng_below(r, 1000) < permille;

@@ -1,5 +1,5 @@
-/* See world.h. Each command becomes one event; then the world settles: completions are fed back as the store's mood
- * says, and deadlines that are due are worked off. Programmer's errors in a script end the test by must(). */
+/* See registry_fixture.h. Each command becomes one registry event. The fixture then completes store operations
+ * according to the store mode and runs due timers until no work is left. A malformed script aborts the test. */
 #include "tests/lib/c/world_private.h"
 
 #include <inttypes.h>
@@ -13,7 +13,7 @@
 
 #define FIRST_REVISION 100
 
-/* ── words ── */
+/* ── command parsing ── */
 
 static void split(struct words *w, const char *line)
 {
@@ -71,7 +71,7 @@ static enum check_status status(const char *name)
     return CHECK_NONE;
 }
 
-/* ── telling ── */
+/* ── output ── */
 
 static void tell_time(struct world *w)
 {
@@ -143,7 +143,8 @@ static void keep_op(struct world *w, const struct store_op *op)
     snprintf(to->name, sizeof(to->name), "%s/%s", op->service, op->id);
 }
 
-/* Tells the effects and forgets them. Ops go to the store; only a store that is not plainly ok is worth a line. */
+/* Prints and clears the pending effects. Store operations are queued, and are printed only if the fake store is set to
+ * fail or delay them. */
 void world_tell(struct world *w)
 {
     for (size_t i = 0; i < w->effects.n; i++) {
@@ -169,10 +170,10 @@ void world_tell(struct world *w)
     effects_clear(&w->effects);
 }
 
-/* ── steps ── */
+/* ── registry steps ── */
 
-/* Lets the n-th allocation of the step fail for n = 0, 1, ...; a step that returns ERR_NOMEM must have changed nothing.
- */
+/* Repeats a registry step with the n-th allocation failing, for n = 0, 1, ..., until it succeeds. Verifies that a step
+ * that returns ERR_NOMEM leaves the registry unchanged. */
 static int sweep(struct world *w, const struct event *ev)
 {
     struct buf before, after;
@@ -181,7 +182,7 @@ static int sweep(struct world *w, const struct event *ev)
     world_dump(w, &before);
     int rc;
     for (unsigned n = 0;; n++) {
-        effects_fini(&w->effects); /* its growth is an allocation, too */
+        effects_fini(&w->effects); /* Free the list, so that failure to grow it is tested too. */
         heap_fail_at(n);
         rc = registry_step(w->registry, ev, w->now_ms, &w->effects);
         bool has_failed = heap_reset();
@@ -210,7 +211,8 @@ void world_step(struct world *w, const struct event *ev)
 
 static void complete(struct world *w, enum store_news_kind kind)
 {
-    if (w->n_ops == 0 && w->is_sweeping) /* a request that waited found no memory: there is one op less */
+    /* A queued request ran out of memory, so there is one store operation fewer than the script expects. */
+    if (w->n_ops == 0 && w->is_sweeping)
         return;
     must(w->n_ops > 0);
     struct store_news news = {.kind = kind, .ticket = w->ops[0].ticket};
@@ -246,7 +248,7 @@ static void advance(struct world *w, uint64_t until_ms)
 
 /* ── commands ── */
 
-/* Fills an input from words 2.. ; `lists` must outlive it. */
+/* Storage for the arrays that the result of parse_spec_input points to. It must outlive that result. */
 struct lists {
     const char *tags[8], *checks[8];
     struct meta meta[8];
@@ -458,7 +460,7 @@ static void do_section(struct world *w, const struct words *a)
 static void do_unsection(struct world *w, const struct words *a)
 {
     size_t i = section_find(w, a->at[1]);
-    must(w->n_sections == 1 && i == 0); /* enough for the scripts there are */
+    must(w->n_sections == 1 && i == 0); /* The existing scripts only ever remove the sole section. */
     w->n_sections = 0;
     configure(w);
 }
@@ -497,7 +499,7 @@ static void do_reserve(struct world *w, const struct words *a)
     world_tell(w);
 }
 
-/* The last word is file=NAME. */
+/* Adds a static instance. The option file=NAME names the service file that defines it. */
 static void do_place(struct world *w, const struct words *a)
 {
     struct description *d = world_describe(w, a);
@@ -608,7 +610,7 @@ void world_command(struct world *w, const char *line)
     settle(w);
 }
 
-/* ── the world ── */
+/* ── setup, teardown and state dump ── */
 
 void world_init(struct world *w)
 {

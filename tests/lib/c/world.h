@@ -1,29 +1,36 @@
-/* A registry on virtual time with a store that can be late and can fail, driven by lines of text and told as lines of
- * text. What the simulations, the out-of-memory sweep and the conformance of stores share.
+/* A scriptable registry on virtual time, with a fake store that can delay or fail writes. It takes text commands and
+ * prints the resulting effects. The transcript tests and some unit tests use it.
  *
  *     > register web a 10.0.0.1 80 ttl=30s     0.000  registered web/a none -> passing, revision 101
  *     > at 31s                                 0.000  reply 1: ok, id a, lease 30s, revision 101
- *                                             30.000  expired web/a passing -> none, gone, service gone, revision 102
+ *                                             30.000  expired web/a passing -> none, ...
  *
- * Commands; a word of the form key="with blanks" may hold blanks:
- *     at T | register SERVICE ID|- ADDRESS PORT [ttl= weight= priority= tag= meta=k=v port=name:number check=
- *                                                session= imported=yes]
+ * Commands (quote a value that contains spaces, as in key="two words"):
+ *     at T                       advances the clock to T
+ *     register SERVICE ID|- ADDRESS PORT [ttl= weight= priority= tag= meta=k=v port=name:number check=
+ *                                         session= imported=yes]
  *     renew SERVICE ID | deregister SERVICE ID [hold=T] | drain SERVICE ID | undrain SERVICE ID
  *     report SERVICE ID STATUS [note] | probe SERVICE ID INDEX STATUS [output] [epoch=N] | close SESSION
- *     store ok|failing|holding   answers at once (default), refuses at once, keeps ops until told
- *     commit N | refuse N        completes the next N ops that are kept
- *     restore SERVICE ID ADDRESS PORT [as register; draining= state= away=T], restore SERVICE ID hold=TIME
- *     place SERVICE ID ADDRESS PORT file=NAME [as register] | unplace SERVICE ID
+ *     store ok|failing|holding   the store commits immediately (default), fails immediately, or queues operations
+ *     commit N | refuse N        commits or fails the next N queued operations
+ *     restore SERVICE ID ADDRESS PORT [register options, draining= state= away=T] | restore SERVICE ID hold=T
+ *                                loads a stored record, as at startup after a downtime of `away`
+ *     place SERVICE ID ADDRESS PORT file=NAME [register options] | unplace SERVICE ID
+ *                                adds or removes a static (file-defined) instance
  *     presume SERVICE ID state=STATE away=T [draining=]
+ *                                restores a saved health state
  *     section NAME [ttl=seconds check= protect=percent time=T] | unsection NAME | reserve NAME...
  *     options key=value...
- *     shared [slack=T]           begins anew, with a store that other nodes share; paused
- *     pause | resume | sync | undecided N (as commit) | orphan SERVICE ID
- *     copy SERVICE ID ADDRESS PORT [as register; owner=NODE state= draining= passed= revision=N], owner: else this node
+ *     shared [slack=T]           starts over with an empty, paused registry in cluster mode
+ *     pause | resume | sync | orphan SERVICE ID
+ *     undecided N                completes the next N queued operations with an unknown outcome
+ *     copy SERVICE ID ADDRESS PORT [register options, owner=NODE state= draining= passed= revision=N]
  *     copy SERVICE ID gone|held [reason=CHANGE hold=T revision=N]
+ *                                replicates another node's write or delete; the owner defaults to this node
  *     owners ok|away|moved       sets how other nodes reply to proxied requests
  *     renew ... passed | report ... passed   a request that another node has proxied to this one
- *     show | counts | quiet (no line for lease moves) | loud */
+ *     show | counts              prints the registry's contents or counters
+ *     quiet | loud               hides or shows changes of lease deadlines */
 #ifndef TESTS_LIB_C_WORLD_H
 #define TESTS_LIB_C_WORLD_H
 
@@ -51,24 +58,25 @@ struct world {
     size_t n_sections;
     uint64_t now_ms, next_request;
     enum { WORLD_OK, WORLD_FAILING, WORLD_HOLDING } store;
-    struct world_op *ops; /* owned: not completed, oldest first */
+    struct world_op *ops; /* Pending store operations, oldest first; owned by the fixture. */
     size_t n_ops;
-    struct owner owners[WORLD_OWNERS]; /* of a shared registry: the other nodes */
-    int owner_code;                    /* what they answer; ERR_UNAVAILABLE: they cannot be reached */
+    struct owner owners[WORLD_OWNERS]; /* The other nodes, in cluster mode. */
+    int owner_code; /* Result that other nodes return for proxied requests; ERR_UNAVAILABLE makes them unreachable. */
     struct effects effects;
-    void (*change)(const struct effect *change); /* as the hook of core/core.h; NULL: none */
+    void (*change)(const struct effect *change); /* Optional callback for each registry change, as in core/core.h. */
     struct buf out;
     bool is_quiet;
-    /* Every allocation of every step fails once before the step succeeds (needs tests/lib/c/heap). */
+    /* If set, each registry step is repeated with successive allocations failing until it succeeds. Requires
+     * tests/lib/c/heap. */
     bool is_sweeping;
-    unsigned long n_failures; /* steps that returned ERR_NOMEM */
+    unsigned long n_failures; /* Number of registry steps that returned ERR_NOMEM. */
 };
 
 void world_init(struct world *w);
 void world_fini(struct world *w);
-/* One command; what happens is appended to w->out. */
+/* Runs one script command and appends its output to w->out. */
 void world_command(struct world *w, const char *line);
-/* Everything of the registry that its users can see, as text. */
+/* Appends the registry's externally visible state to `out` as text. */
 void world_dump(const struct world *w, struct buf *out);
 
 #endif

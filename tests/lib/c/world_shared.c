@@ -1,5 +1,5 @@
-/* The commands of a world whose store other nodes share: see world.h. The store here has no other nodes; a script says
- * what they write and answer. Revisions go on from what the registry knows, unless the script gives one. */
+/* Cluster-mode commands of the registry fixture; see registry_fixture.h. No other nodes actually run: the script
+ * supplies their writes and replies. A write gets the registry's next revision unless the script specifies one. */
 #include "tests/lib/c/world_private.h"
 
 #include <inttypes.h>
@@ -8,7 +8,7 @@
 
 #include "base/must.h"
 
-#define OWNER_LEASE_MS 30000 /* that another node says to have renewed */
+#define OWNER_LEASE_MS 30000 /* Lease duration that another node reports for a proxied renewal. */
 
 static struct owner *find_owner(struct world *w, const char *name)
 {
@@ -61,7 +61,8 @@ static void feed(struct world *w, enum store_news_kind kind, const struct store_
     world_step(w, &ev);
 }
 
-/* The store says no more of writes that were decided before this one. */
+/* Drops pending writes that are based on an older revision of the instance than `rec`. They have lost the write
+ * conflict, and the store reports no result for them. */
 static void overtake(struct world *w, const struct store_record *rec)
 {
     char name[2 * FOLDED_TEXT_MAX];

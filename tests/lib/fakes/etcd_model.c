@@ -1,22 +1,22 @@
-/* Calls of the model: a request travels to etcd, is done there, and its answer travels back; meanwhile a deadline runs
- * at the client.
+/* Client calls of the etcd model. A request is delivered and applied, and its response is sent back, while a timeout
+ * runs at the client.
  *
- *     call ──► travels ──► (waits for the link, for a leader) ──► done in the store ──► answer travels ──► `done`
- *                 └── lost: nothing is done                            └── lost: nobody hears of it
+ *     call ──► request in flight ──► (waits for link and leader) ──► applied ──► response in flight ──► callback
+ *                  └── lost: never applied                                           └── lost: client times out
  *
- * The two ends live by themselves: the client may have given up, or be dead, long before its write is done. A call is
- * freed when neither needs it any more. */
+ * Client and server are independent: a write may be applied long after its client has timed out or died. A call is
+ * freed when neither side needs it any more. */
 #include "tests/lib/fakes/etcd_model_private.h"
 
 #include <stdlib.h>
 
 #include "base/must.h"
 
-#define AGAIN_US 500000 /* a message that cannot arrive is sent again within */
-#define GIVEN_UP 100    /* permille: by then for the last time */
-#define ENDS_MAX 1000   /* rounds of calls that beget calls while their client ends */
+#define AGAIN_US 500000 /* Maximum delay before an undeliverable message is retransmitted. */
+#define GIVEN_UP 100    /* Probability that an undeliverable message is dropped instead of retransmitted. */
+#define ENDS_MAX 1000   /* Limit on the calls aborted at shutdown, since their callbacks can start new calls. */
 
-/* ── the way ── */
+/* ── message delivery ── */
 
 static void free_if_over(struct call *c)
 {
@@ -29,7 +29,7 @@ static void free_if_over(struct call *c)
         free(client);
 }
 
-/* Frees the call, or leaves it to its request. */
+/* Runs the client's callback, then frees the call unless its request is still in flight. */
 static void tell(struct call *c)
 {
     bool ok = c->code == 0;
@@ -59,7 +59,7 @@ static void tell(struct call *c)
     free_if_over(c);
 }
 
-/* Nobody knows what became of it; its request may still be on the way. */
+/* Fails the call with an unknown outcome: its request may still be in flight and be applied later. */
 static void give_up(struct call *c, const char *why)
 {
     c->code = ERR_UNAVAILABLE;
@@ -72,7 +72,8 @@ static void on_deadline(struct vtimer *t)
     give_up(CONTAINER_OF(t, struct call, deadline), "request timed out");
 }
 
-/* Some connections tell that they broke, others are silent. */
+/* Drops the call's message. Half of the time the client notices a broken connection early; otherwise it waits for its
+ * timeout. */
 static void lose(struct call *c)
 {
     struct etcd_model *m = c->client->model;
@@ -84,7 +85,7 @@ static void lose(struct call *c)
     free_if_over(c);
 }
 
-/* True: not now; it is sent again, or was lost. */
+/* If the message is not deliverable now, schedules a retransmission or drops it, and returns true. */
 static bool must_wait(struct call *c, struct vtimer *t, bool is_possible)
 {
     struct etcd_model *m = c->client->model;
@@ -121,7 +122,7 @@ static void on_answer(struct vtimer *t)
         tell(c);
 }
 
-/* ── the table of functions ── */
+/* ── etcd_vtable implementation ── */
 
 static struct call *begin(struct etcd *e, enum kind kind, uint32_t timeout_ms, void *arg)
 {

@@ -1,14 +1,14 @@
-/* An etcd v3 cluster on virtual time, for many clients: struct etcd_vtable of etcd/etcd.h with the semantics of the
- * real one (the same test body runs against both) and with its bad days. Each request and each answer travels by
- * itself, for a random time, and may be lost: a write may be done and nobody hear of it, or be done seconds after its
- * caller has given up.
+/* A simulated etcd v3 cluster on virtual time, with multiple clients and fault injection. It implements struct
+ * etcd_vtable (etcd/etcd.h), and the same conformance tests run against it and a real etcd. Each request and response
+ * has its own random delay and may be lost. A write can therefore commit without the client learning of it, or seconds
+ * after the client has timed out.
  *
  *     struct etcd_model *m = etcd_model_new(&time, 3, seed);
- *     struct etcd *e = etcd_model_connect(m, &host);      // the client of one process
- *     e->vtable->range(e, ...);                           // done is called while vtime_step runs
- *     etcd_model_cut(e, true, true);
+ *     struct etcd *e = etcd_model_connect(m, &host);      // one client per simulated process
+ *     e->vtable->range(e, ...);                           // the callback runs inside vtime_step
+ *     etcd_model_partition(e, true, true);
  *
- * All randomness comes from `seed`. For one thread. Aborts when memory runs out. */
+ * All randomness derives from `seed`. Not thread-safe. Aborts if memory runs out. */
 #ifndef TESTS_LIB_FAKES_ETCD_MODEL_H
 #define TESTS_LIB_FAKES_ETCD_MODEL_H
 
@@ -16,51 +16,59 @@
 #include "tests/lib/c/virtual_time.h"
 #include "tests/lib/fakes/etcd_store.h"
 
-#define ETCD_MODEL_MEMBERS 5 /* at most */
+#define ETCD_MODEL_MEMBERS 5 /* Maximum number of members in the simulated etcd cluster. */
 
-/* May be changed at any time. All zero: each message takes a tenth of a millisecond, nothing is lost. */
+/* Fault settings, which a test may change at any time. If all are zero, each message takes 0.1 ms and none is lost. */
 struct etcd_faults {
-    uint32_t delay_us;               /* a message takes up to so long */
-    uint32_t late_permille, late_us; /* and so many up to so long */
-    uint32_t lost_permille;          /* requests and answers, each */
-    uint32_t dead_us;                /* what a process has sent just before it died may take up to so long */
-    uint32_t old_permille, old_us;   /* serializable reads that see what was there up to so long ago */
-    uint32_t repeat_permille;        /* a watch tells its last revisions again */
-    uint32_t skip_permille;          /* a watch leaves a revision out: a bug that etcd has had */
-    bool is_full;                    /* its quota is used up: no transaction is done */
-    const char *blind;               /* compares of keys with this in their names always hold; NULL: none do */
+    uint32_t delay_us;               /* Maximum extra delay of a normal message. */
+    uint32_t late_permille, late_us; /* Fraction of messages that are slow, and their maximum delay. */
+    uint32_t lost_permille;          /* Loss rate, applied separately to requests and responses. */
+    uint32_t dead_us;                /* Maximum delay of a request that is in flight when its sender dies. */
+    /* Fraction of serializable reads that return stale data, and the maximum age of that data. */
+    uint32_t old_permille, old_us;
+    uint32_t repeat_permille; /* Probability that a watch redelivers its latest revisions. */
+    uint32_t skip_permille;   /* Probability that a watch skips a revision (a past etcd bug). */
+    bool is_full;             /* The storage quota is exhausted, so all transactions fail. */
+    const char *blind; /* If not NULL, transaction comparisons always succeed for keys that contain this string. */
 };
 
 struct etcd_model;
 
 struct etcd_model *etcd_model_new(struct vtime *time, unsigned n_members, uint64_t seed);
-void etcd_model_free(struct etcd_model *m); /* after all its clients */
+void etcd_model_free(struct etcd_model *m); /* All clients must have been disconnected. */
 struct etcd_faults *etcd_model_faults(struct etcd_model *m);
-/* Another one after a restore; valid until then. */
+/* Returns the model's key-value store. etcd_model_restore invalidates pointers into it. */
 const struct etcd_store *etcd_model_store(const struct etcd_model *m);
 
 /* ── clients ── */
 
-/* `host`: the process, in which its callbacks run; NULL: it cannot be stopped. */
+/* Creates a client. Its callbacks run in the simulated process `host`, which may be NULL if the test never stops it. */
 struct etcd *etcd_model_connect(struct etcd_model *m, struct vhost *host);
-unsigned etcd_model_number(const struct etcd *e); /* who it is in the store's log */
-uint64_t etcd_model_asked(const struct etcd *e);  /* how many calls it has made; watches are none */
-/* The process ends: each call on its way gets its `done` with ERR_UNAVAILABLE, now; what it does then is not sent, and
- * is ended likewise. Requests that were sent may still be done. */
+/* Returns the id that marks this client's writes in the store's log. */
+unsigned etcd_model_number(const struct etcd *e);
+/* Returns the number of calls that the client has made, excluding watches. */
+uint64_t etcd_model_asked(const struct etcd *e);
+/* Simulates the exit of the client's process. Each pending call completes immediately with ERR_UNAVAILABLE. New calls
+ * made by those callbacks are not sent and fail in the same way. Requests that were already sent may still be
+ * applied. */
 void etcd_model_end(struct etcd *e);
-void etcd_model_disconnect(struct etcd *e); /* after etcd_model_end; its watches must have been cancelled */
-/* The links from this client to etcd, and back. Messages on their way arrive when the link is back, or never. */
+/* Releases the client. Call etcd_model_shutdown and cancel the client's watches first. */
+void etcd_model_disconnect(struct etcd *e);
+/* Blocks or unblocks each direction of traffic between this client and etcd. Blocked messages either arrive after the
+ * link is restored or are lost. */
 void etcd_model_cut(struct etcd *e, bool is_cut, bool is_back_cut);
 
-/* ── etcd's bad days ── */
+/* ── server faults ── */
 
-/* Without a majority only serializable reads are answered. When it is back all leases begin anew. */
+/* Without a quorum, the only reads served are serializable ones, and writes stall. When the quorum returns, all leases
+ * restart with their full TTL. */
 void etcd_model_set_majority(struct etcd_model *m, bool has_majority);
-/* No majority for up to two seconds, and all leases begin anew. */
+/* Simulates an election: there is no leader for up to two seconds, and then all leases restart with their full TTL. */
 void etcd_model_change_leader(struct etcd_model *m);
-/* Drops all history but the newest `kept` revisions. */
+/* Discards all history except the newest `n_retained` revisions. */
 void etcd_model_compact(struct etcd_model *m, int64_t kept);
-/* All is again as it was at that moment, under another cluster id; all connections break. 0: an empty etcd. */
+/* Simulates a restore from a backup taken at `at_us`; 0 gives an empty etcd. The cluster id changes and all connections
+ * are reset. */
 void etcd_model_restore(struct etcd_model *m, uint64_t at_us);
 
 #endif

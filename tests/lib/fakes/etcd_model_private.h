@@ -1,11 +1,11 @@
-/* What the parts of the model share: calls and how they travel (etcd_model.c), watches (etcd_model_watch.c), and what
- * is at their other end (etcd_model_server.c). */
+/* Declarations shared by the parts of the etcd model: client calls and message delivery (etcd_model.c), watches
+ * (etcd_model_watch.c) and the server side (etcd_model_server.c). */
 #ifndef TESTS_LIB_FAKES_ETCD_MODEL_PRIVATE_H
 #define TESTS_LIB_FAKES_ETCD_MODEL_PRIVATE_H
 
 #include "tests/lib/fakes/etcd_model.h"
 
-#define MESSAGE_US 100 /* the quickest one */
+#define MESSAGE_US 100 /* Minimum one-way latency of a message. */
 
 struct etcd_model {
     struct vtime *time;
@@ -13,24 +13,24 @@ struct etcd_model {
     struct etcd_faults faults;
     struct etcd_store store;
     struct list clients;
-    struct vtimer leader; /* armed: there is none, but will be */
-    struct vtimer expiry; /* of the lease that ends next */
+    struct vtimer leader; /* Armed during an election; fires when the new leader takes over. */
+    struct vtimer expiry; /* Fires when the next lease expires. */
     bool has_majority;
     int64_t next_lease;
     unsigned n_members;
-    unsigned n_clients; /* that there ever were */
+    unsigned n_clients; /* Total number of clients that have ever connected. */
     uint64_t term;
 };
 
 struct etcd_client {
-    struct etcd etcd; /* first */
+    struct etcd etcd; /* Must be the first member, because client_of casts the pointer. */
     struct etcd_model *model;
     struct vhost *host;
-    struct list link, calls, watchers; /* `calls`: whose end it has not heard yet */
-    unsigned number;                   /* from 1 */
+    struct list link, calls, watchers; /* `calls` lists the calls whose callbacks have not run yet. */
+    unsigned number;                   /* Unique client id, starting at 1. */
     bool is_cut, is_back_cut, is_ended, is_disconnected;
-    unsigned n_calls; /* also those whose end it has heard, while their requests travel */
-    uint64_t n_asked; /* calls that there ever were */
+    unsigned n_calls; /* Allocated calls, including timed-out ones whose requests are still in flight. */
+    uint64_t n_asked; /* Total number of calls that the client has made. */
 };
 
 static inline struct etcd_client *client_of(struct etcd *e)
@@ -38,7 +38,7 @@ static inline struct etcd_client *client_of(struct etcd *e)
     return (struct etcd_client *)(void *)e;
 }
 
-/* How long a message travels. */
+/* Returns a random one-way latency for a message, according to the fault settings. */
 uint64_t model_travel_us(struct etcd_model *m);
 bool model_has_leader(const struct etcd_model *m);
 
@@ -47,18 +47,18 @@ enum kind { CALL_RANGE, CALL_TXN, CALL_GRANT, CALL_KEEPALIVE, CALL_REVOKE, CALL_
 struct call {
     struct etcd_client *client;
     struct list link;
-    struct arena arena; /* of request and result */
+    struct arena arena; /* Memory for the request's arguments and its result. */
     enum kind kind;
     union {
         struct etcd_range range;
         struct etcd_txn *txn;
-        int64_t number; /* lease, time to live, revision or endpoint */
+        int64_t number; /* Lease id, TTL, revision or endpoint index, depending on `kind`. */
     } ask;
     union {
         struct etcd_range_result range;
         struct etcd_txn_result txn;
         struct etcd_status status;
-        int64_t lease[2]; /* and its time to live */
+        int64_t lease[2]; /* Lease id and TTL in seconds. */
     } result;
     union {
         etcd_range_done *range;
@@ -71,20 +71,22 @@ struct call {
     int code;
     const char *why;
     struct vtimer request, answer, deadline;
-    uint64_t cluster; /* that it was sent to: one that was restored is another */
-    bool is_heard;    /* the client has had its answer */
+    uint64_t cluster; /* etcd cluster id when the call was sent; a restore changes the id. */
+    bool is_heard;    /* The client's completion callback has run. */
 };
 
-/* It has arrived: `result`, or `code` and `why`. */
+/* Executes a request that has reached the server. Sets c->result, or c->code and c->reason on error. */
 void model_do_call(struct call *c);
-/* The connection broke: those on their way end soon. */
+/* Simulates a connection reset: the client's pending calls and watches fail after a short delay. */
 void model_break_calls(struct etcd_client *client);
 
-/* Watches. */
+/* ── watches ── */
 struct etcd_watcher *model_watch(struct etcd *e, const struct etcd_watch *w, const struct etcd_watch_handler *h);
 void model_cancel(struct etcd_watcher *w);
-void model_watch_committed(struct etcd_model *m); /* there are new revisions */
-void model_watch_troubled(struct etcd_client *c); /* cut, or no leader: they end after a while, unless that is over */
-void model_watch_reset(struct etcd_client *c);    /* the connection broke: they end now */
+void model_watch_committed(struct etcd_model *m); /* Schedules delivery of new revisions to all watches. */
+/* Called on a partition or leader loss. The client's watches fail after a few seconds unless the outage ends first. */
+void model_watch_troubled(struct etcd_client *c);
+/* Called on a connection reset. The client's watches fail after one message delay. */
+void model_watch_reset(struct etcd_client *c);
 
 #endif

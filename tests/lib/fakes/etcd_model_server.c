@@ -1,5 +1,4 @@
-/* What etcd itself does in the model: each request that arrives, its leases, its leader, and what becomes of all of it
- * after a restore. */
+/* Server side of the etcd model: request execution, lease expiry, leader elections and restore from a backup. */
 #include "tests/lib/fakes/etcd_model_private.h"
 
 #include <stdlib.h>
@@ -9,7 +8,7 @@
 #define NO_LEADER_US   2000000
 #define EXPIRY_LATE_US 1000000
 
-/* ── the state of things ── */
+/* ── latency and leader state ── */
 
 uint64_t model_travel_us(struct etcd_model *m)
 {
@@ -58,7 +57,7 @@ static void on_expiry(struct vtimer *t)
     model_watch_committed(m);
 }
 
-/* ── at etcd ── */
+/* ── request execution ── */
 
 static void read_range(struct call *c)
 {
@@ -168,7 +167,7 @@ void model_do_call(struct call *c)
         model_watch_committed(m);
 }
 
-/* ── etcd itself ── */
+/* ── server faults, setup and teardown ── */
 
 static void lose_leader(struct etcd_model *m)
 {

@@ -1,9 +1,10 @@
-/* Watches of the model. Each has a place in etcd's history and takes a few revisions at a time from there to its
- * client, in order: it lags, catches up, and never tells less than all of one revision at once. What real ones have
- * done, too, is a fault that can be switched on: they go back and repeat themselves, or leave a revision out.
+/* Watches of the etcd model. Each watch has a position in the history and delivers a few revisions at a time, in order.
+ * It can lag and catch up, but never splits a revision across callbacks. Two bugs seen in real etcd can be injected:
+ * redelivering revisions and skipping a revision.
  *
- * A watch without its link or without a leader is silent at first. The client notices after some seconds, as the real
- * one does by its pings and etcd's "no leader"; if all is well again before, the watch goes on and nothing is lost. */
+ * A watch reports no error at first when its link or the leader is lost. The client detects the outage after a few
+ * seconds, as the real client does through pings and etcd's "no leader" error. If the outage ends sooner, the watch
+ * continues without losing events. */
 #include "tests/lib/fakes/etcd_model_private.h"
 
 #include <stdlib.h>
@@ -11,19 +12,20 @@
 
 #include "base/must.h"
 
-#define NOTICED_US 1000000 /* after that, and up to five times as long, a client finds a connection dead */
+#define NOTICED_US 1000000 /* A client detects a dead connection after one to five times this delay. */
 
 struct etcd_watcher {
     struct etcd_client *client;
     struct list link;
     struct etcd_watch_handler handler;
-    struct arena arena; /* of the range */
+    struct arena arena; /* Memory for `key` and `end`. */
     const char *key, *end;
     size_t key_len, end_len;
-    int64_t next; /* the revision that is told next */
-    size_t at;    /* where it begins in the log, or before */
+    int64_t next; /* Next revision to deliver. */
+    size_t at;    /* Index in the store's log at which the search for revision `next` starts. */
     struct vtimer deliver, noticed;
-    int code; /* of `ended`, when `noticed` fires; 0: if there is still trouble */
+    /* Error that ends the watch when the `timeout` timer fires. If 0, the watch ends only if the outage persists. */
+    int code;
     bool is_telling, is_cancelled;
 };
 
@@ -68,8 +70,8 @@ static bool is_watched(const struct etcd_watcher *w, const struct etcd_kv *kv)
     return order < 0 || (order == 0 && kv->key_len < w->end_len);
 }
 
-/* What these revisions have for this watch, in one call; false: nothing. The header of a watch that catches up names
- * etcd's newest revision, not that of the events. */
+/* Delivers the changes that match the watched range in one callback. Returns false if none match. As in a real watch
+ * that is catching up, the header may carry etcd's newest revision instead of that of the events. */
 static bool tell(struct etcd_watcher *w, const struct etcd_change *changes, size_t n_changes)
 {
     struct etcd_model *m = w->client->model;
@@ -94,7 +96,8 @@ static bool tell(struct etcd_watcher *w, const struct etcd_change *changes, size
     return n > 0;
 }
 
-/* The next revision that has something, now and then with some that follow it. False: there is none. */
+/* Delivers the next revision that has matching events, sometimes batched with the following revisions. Returns false if
+ * there is none. */
 static bool tell_next(struct etcd_watcher *w)
 {
     struct etcd_model *m = w->client->model;

@@ -1,6 +1,10 @@
-/* The rules of etcd's store, as its 3.4 has them: one revision for each transaction that writes; all compares, also
- * those of nested transactions, see what was there before any of it was done; a get sees what its transaction has
- * written so far; a read is of any revision that is not compacted; a delete of what is not there changes nothing. */
+/* Implements the storage semantics of etcd 3.4:
+ *
+ * - Each transaction that writes creates exactly one revision.
+ * - All comparisons, including those of nested transactions, see the state before the transaction.
+ * - A get sees the earlier writes of its own transaction.
+ * - Any revision that has not been compacted can be read.
+ * - Deleting a missing key changes nothing. */
 #include "tests/lib/fakes/etcd_store.h"
 
 #include <stdlib.h>
@@ -8,7 +12,7 @@
 
 #include "base/must.h"
 
-#define LEASE_MIN_S 2 /* one and a half times its election timeout */
+#define LEASE_MIN_S 2 /* etcd's minimum lease TTL: 1.5 times its election timeout, rounded up. */
 
 void etcd_store_init(struct etcd_store *s, uint64_t cluster)
 {
@@ -23,7 +27,7 @@ void etcd_store_fini(struct etcd_store *s)
     arena_fini(&s->arena);
 }
 
-/* Room for one more in a vector. */
+/* Grows an array, if necessary, so that one more element fits. */
 #define GROW(vector, n, cap)                                                                                           \
     do {                                                                                                               \
         if ((n) == (cap)) {                                                                                            \
@@ -39,7 +43,7 @@ static int compare_names(const char *a, size_t a_len, const char *b, size_t b_le
     return order != 0 ? order : (a_len > b_len) - (a_len < b_len);
 }
 
-/* The first key that is not before this name. */
+/* Returns the index of the first key that is greater than or equal to `name`. */
 static size_t find(const struct etcd_store *s, const char *name, size_t len)
 {
     size_t from = 0, to = s->n_keys;
@@ -106,7 +110,7 @@ static void append(struct etcd_store *s, const struct etcd_change *c)
     s->keys[i].last = s->n;
 }
 
-struct way { /* from the transaction that writes up to the outermost one */
+struct way { /* Linked list of enclosing transactions, from the innermost to the outermost. */
     const struct etcd_txn *txn;
     const struct way *up;
 };
@@ -115,7 +119,7 @@ struct applying {
     struct etcd_store *store;
     const struct etcd_author *author;
     struct arena *arena;
-    int64_t revision; /* of what it writes */
+    int64_t revision; /* Revision assigned to the transaction's writes. */
 };
 
 static void note_compares(struct etcd_change *c, const struct way *way)
@@ -160,8 +164,8 @@ static bool holds(const struct etcd_store *s, const struct etcd_compare *c)
                                                 : kv->lease);
 }
 
-/* Which way each transaction goes, before anything is written; with it the frame of the result. False: a lease is not
- * there. */
+/* Chooses the branch of the transaction and of each nested one before anything is written, and allocates the results.
+ * Returns false if a put refers to an unknown lease. */
 static bool decide(const struct etcd_store *s, const struct etcd_txn *t, struct arena *a, struct etcd_txn_result *out)
 {
     out->succeeded = true;
@@ -206,7 +210,7 @@ static void apply(const struct applying *x, const struct etcd_txn *t, const stru
     }
 }
 
-/* ── what etcd refuses ── */
+/* ── transaction validation ── */
 
 static size_t largest(const struct etcd_txn *t)
 {
@@ -228,7 +232,7 @@ static bool is_too_large(const struct etcd_txn *t, size_t room)
     return false;
 }
 
-/* Does one of `ops` write the key that `other` writes? Two deletes do no harm. */
+/* Returns true if one of `ops` writes the same key as `other`. Two deletes of one key do not count as a conflict. */
 static bool is_written(const struct etcd_op *ops, size_t n, const struct etcd_op *other);
 
 static bool collides(const struct etcd_op *op, const struct etcd_op *other)
@@ -250,7 +254,8 @@ static bool is_written(const struct etcd_op *ops, size_t n, const struct etcd_op
 
 static bool writes_twice(const struct etcd_op *ops, size_t n);
 
-/* Does one of `ops` write a key that `op`, or one within it, writes, too? */
+/* Returns true if `op`, or an operation nested in it, writes a key that one of `ops` also writes, or if `op` itself
+ * writes a key twice. */
 static bool meets(const struct etcd_op *op, const struct etcd_op *ops, size_t n)
 {
     if (op->type == ETCD_GET)
@@ -338,7 +343,7 @@ int etcd_store_range(const struct etcd_store *s, const struct etcd_range *r, int
     return 0;
 }
 
-/* ── copies ── */
+/* ── deep copies ── */
 
 struct etcd_kv etcd_kv_copy(struct arena *a, const struct etcd_kv *kv)
 {

@@ -1,6 +1,6 @@
-/* The keys of an etcd with all their history: what its members agree on, without network, members or time.
- * tests/lib/fakes/etcd_model.h puts those around it. The log is public, so that a test can check what was written, when
- * and by whom. */
+/* A model of etcd's key-value store with its full history. It has no network, members or clock;
+ * tests/lib/fakes/etcd_model.h adds those. The log is public so that a test can check each write, its time and its
+ * client. */
 #ifndef TESTS_LIB_FAKES_ETCD_STORE_H
 #define TESTS_LIB_FAKES_ETCD_STORE_H
 
@@ -8,42 +8,42 @@
 #include "base/arena.h"
 
 struct etcd_change {
-    struct etcd_kv kv; /* of a delete: key and mod_revision */
+    struct etcd_kv kv; /* For a delete, only the key and mod_revision are set. */
     bool is_delete;
-    bool is_swap;   /* the version of this very key was compared */
-    bool is_fenced; /* and so was another key */
+    bool is_swap;   /* The transaction compared this key's revision (compare-and-swap). */
+    bool is_fenced; /* The transaction compared a different key (fencing). */
     uint64_t at_us;
-    unsigned by;   /* number of the client; 0: a lease has ended */
-    size_t before; /* the change of this key before: its place in the log, from 1; 0: none */
+    unsigned by;   /* Client that made the change, or 0 if a lease expiry caused it. */
+    size_t before; /* 1-based log index of this key's previous change, or 0 if there is none. */
 };
 
 struct etcd_store_key {
     const char *name;
     size_t len;
-    size_t last; /* its newest change: place in the log, from 1 */
+    size_t last; /* 1-based log index of this key's latest change. */
 };
 
 struct etcd_store_lease {
     int64_t id, ttl_s;
-    uint64_t granted_us, ended_us; /* UINT64_MAX: it lives */
-    uint64_t due_us;               /* keepalives are too late from then on */
-    uint64_t late_us;              /* and so much later its keys go */
+    uint64_t granted_us, ended_us; /* ended_us is UINT64_MAX while the lease is active. */
+    uint64_t due_us;               /* Expiry time; keepalives fail from then on. */
+    uint64_t late_us;              /* Delay between the lease's expiry and the deletion of its keys. */
 };
 
 struct etcd_store {
-    struct etcd_change *log; /* in the order of revisions */
+    struct etcd_change *log; /* All changes, in revision order. */
     size_t n, cap;
-    struct etcd_store_key *keys; /* sorted; also those that are deleted */
+    struct etcd_store_key *keys; /* Sorted by name; includes deleted keys. */
     size_t n_keys, keys_cap;
-    struct etcd_store_lease *leases; /* also those that have ended */
+    struct etcd_store_lease *leases; /* Includes expired and revoked leases. */
     size_t n_leases, leases_cap;
     int64_t revision, compacted;
     uint64_t cluster;
-    struct arena arena; /* of names and values */
-    const char *blind;  /* a fault, see struct etcd_faults */
+    struct arena arena; /* Memory for key names and values. */
+    const char *blind;  /* Injected fault: comparisons always succeed for keys that contain this string. */
 };
 
-/* Who writes, and when. */
+/* The client that makes a write, and the time of the write. */
 struct etcd_author {
     unsigned by;
     uint64_t now_us;
@@ -51,35 +51,37 @@ struct etcd_author {
 
 void etcd_store_init(struct etcd_store *s, uint64_t cluster);
 void etcd_store_fini(struct etcd_store *s);
-/* What `from` was at that moment, as a snapshot that is put back: its leases begin anew. */
+/* Initializes `s` with the state of `from` at `at_us`, like restoring a backup. Leases restart with their full TTL. */
 void etcd_store_restore(struct etcd_store *s, const struct etcd_store *from, uint64_t at_us, uint64_t now_us,
                         uint64_t cluster);
 
-/* The key as it was at that revision; NULL: it was not there. */
+/* Returns the key and its value as of `revision`, or NULL if the key did not exist then. */
 const struct etcd_kv *etcd_store_get(const struct etcd_store *s, const char *key, size_t len, int64_t revision);
-/* The newest change of a key, a delete, too; NULL: there never was one. */
+/* Returns the latest change of a key, which may be a delete, or NULL if the key was never written. */
 const struct etcd_change *etcd_store_last(const struct etcd_store *s, const char *key, size_t len);
-/* The one before it. */
+/* Returns the previous change of the same key, or NULL. */
 static inline const struct etcd_change *etcd_store_before(const struct etcd_store *s, const struct etcd_change *c)
 {
     return c->before > 0 ? &s->log[c->before - 1] : NULL;
 }
-/* The newest revision at that moment. */
+/* Returns the revision that was current at `at_us`. */
 int64_t etcd_store_revision_at(const struct etcd_store *s, uint64_t at_us);
 
-/* As the calls of struct etcd_vtable: their codes, with the reason in *why. Results are in `a` and share no memory with
- * the store. `newest`: what the member that answers has. */
+/* Execute a range read or a transaction. They return the error codes of the corresponding etcd_vtable calls, with a
+ * message in *reason. Results are allocated in `a` and share no memory with the store. `newest` is the latest revision
+ * known to the member that serves the read. */
 int etcd_store_range(const struct etcd_store *s, const struct etcd_range *r, int64_t newest, struct arena *a,
                      struct etcd_range_result *out, const char **why);
 int etcd_store_txn(struct etcd_store *s, const struct etcd_txn *t, const struct etcd_author *author, struct arena *a,
                    struct etcd_txn_result *out, const char **why);
-/* A deep copy. */
+/* Return a deep copy that is allocated in the arena `a`. */
 struct etcd_txn *etcd_txn_copy(struct arena *a, const struct etcd_txn *t);
 struct etcd_kv etcd_kv_copy(struct arena *a, const struct etcd_kv *kv);
 
-struct etcd_store_lease *etcd_store_lease(const struct etcd_store *s, int64_t id); /* NULL: there is none that lives */
+/* Returns the active lease with this id, or NULL. */
+struct etcd_store_lease *etcd_store_lease(const struct etcd_store *s, int64_t id);
 struct etcd_store_lease *etcd_store_grant(struct etcd_store *s, int64_t id, int64_t ttl_s, uint64_t now_us);
-/* Its keys go with it, in one revision. */
+/* Ends the lease and deletes all attached keys in a single revision. */
 void etcd_store_revoke(struct etcd_store *s, struct etcd_store_lease *l, const struct etcd_author *author);
 
 #endif

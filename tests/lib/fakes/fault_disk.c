@@ -1,13 +1,13 @@
-/* A disk that fails when a test says so: preloaded into a server (LD_PRELOAD), it stands between the store and the
- * system calls that write its files. tests/lib/fakes/fault_disk.py starts, steers and counts it.
+/* Disk fault injection. This library is loaded into the server with LD_PRELOAD and intercepts the system calls that
+ * write the store's files. tests/lib/fakes/fault_disk.py sets it up, controls the faults and reads the counters.
  *
- *     FAULT_DISK           the file; what follows it by "-" (FILE-wal) is part of it, FILE-shm is not: that is memory
- *     FAULT_DISK_CONTROL   a file of one struct control, mapped by both sides, so that faults come and go while it runs
- *     FAULT_DISK_SYNCED    "1": whatever was synced is copied to FILE.synced, FILE-wal.synced. After a kill the
- *                          difference to the files is what a power failure could have taken away
+ *     FAULT_DISK           the database file; includes siblings such as FILE-wal, but not FILE-shm (shared memory)
+ *     FAULT_DISK_CONTROL   a file with one fault_control struct, which the test maps to change faults at run time
+ *     FAULT_DISK_SYNCED    if "1", synced data is copied to FILE.synced and FILE-wal.synced. After a kill, data
+ *                          that is missing from these copies is what a power failure could have lost
  *
- * A sync that fails loses what it should have written, as on Linux: the next one succeeds and does not bring it back.
- * System calls are made directly, so that no order of libraries, and no sanitizer's own interception, matters. */
+ * As on Linux, a failed sync discards the dirty data, and a later successful sync does not recover it. The library
+ * makes raw system calls, so it does not depend on library load order or on sanitizer interceptors. */
 #include "config.h" /* _GNU_SOURCE */
 
 #include <errno.h>
@@ -31,15 +31,15 @@
 #define EXTENTS_MAX 4096
 #define PATH_SIZE   4096
 #define MILLION     1000000
-#define NAP_US      1000 /* of a delay: one that is healed meanwhile is over */
+#define NAP_US      1000 /* An injected delay sleeps in steps of this length, so that the test can cancel it. */
 
 enum op { OP_OPEN, OP_WRITE, OP_SYNC, OP_TRUNCATE, OP_END };
 
 struct rule {
-    _Atomic uint32_t per_million; /* of the calls fail */
-    _Atomic uint32_t error;       /* with this errno; 0: a write takes half of its bytes and says so */
-    _Atomic uint32_t skip;        /* so many calls pass before the first that fails */
-    _Atomic uint32_t delay_us;    /* each call takes longer */
+    _Atomic uint32_t per_million; /* Failure rate per million calls. */
+    _Atomic uint32_t error;       /* errno of a failing call; 0 causes a short write of half the bytes. */
+    _Atomic uint32_t skip;        /* Number of calls that succeed before failures begin. */
+    _Atomic uint32_t delay_us;    /* Delay added to each call. */
     _Atomic uint64_t calls, faults;
 };
 
@@ -52,10 +52,10 @@ struct extent {
     off_t at, end;
 };
 
-/* A file of the store; what was written to it and not synced yet. */
+/* One of the store's files, with the byte ranges that were written since its last sync. */
 struct file {
     char path[PATH_SIZE];
-    int synced_fd; /* -1: no copy is kept */
+    int synced_fd; /* Descriptor of the FILE.synced copy, or -1 if there is none. */
     struct extent dirty[EXTENTS_MAX];
     size_t n_dirty;
 };
@@ -63,16 +63,16 @@ struct file {
 static struct {
     pthread_once_t once;
     pthread_mutex_t lock;
-    struct control *control; /* NULL: nothing is to be done */
+    struct control *control; /* NULL if fault injection is disabled. */
     const char *path;
     bool keeps_synced;
     struct file files[FILES_MAX];
     size_t n_files;
-    _Atomic uint8_t of_fd[FD_MAX]; /* 0, or 1 + the index of its file */
+    _Atomic uint8_t of_fd[FD_MAX]; /* Per descriptor: 1 + its index in `files`, or 0 if untracked. */
     _Atomic uint64_t n_random;
 } disk = {.once = PTHREAD_ONCE_INIT, .lock = PTHREAD_MUTEX_INITIALIZER};
 
-/* Headers declare these by attributes that the library's own definitions need not repeat. */
+/* Prototypes of the overrides. They need not repeat the attributes that the system headers declare. */
 int open(const char *path, int flags, ...);
 int open64(const char *path, int flags, ...);
 
@@ -95,7 +95,7 @@ static void begin(void)
     disk.control = map != MAP_FAILED ? map : NULL;
 }
 
-/* ── faults ── */
+/* ── fault injection ── */
 
 static uint64_t next_random(void)
 {
@@ -105,7 +105,7 @@ static uint64_t next_random(void)
     return x ^ (x >> 31);
 }
 
-/* Whether this call fails; *error is then what by. */
+/* Applies the configured delay. Returns true if this call should fail, with its errno in *error. */
 static bool fails(enum op op, int *error)
 {
     struct rule *r = &disk.control->rules[op];
@@ -124,7 +124,7 @@ static bool fails(enum op op, int *error)
     return true;
 }
 
-/* ── which files, and what of them is synced ── */
+/* ── tracking of files and synced data ── */
 
 static bool is_of_store(const char *path)
 {
@@ -175,7 +175,8 @@ static void add_dirty(struct file *f, off_t at, off_t end)
     pthread_mutex_lock(&disk.lock);
     struct extent *last = f->n_dirty > 0 ? &f->dirty[f->n_dirty - 1] : NULL;
     if (last != NULL && (last->end == at || f->n_dirty == EXTENTS_MAX)) {
-        last->at = last->at < at ? last->at : at; /* without room, what is between counts as written, too */
+        /* Extend the last range. If the table is full, any gap between the ranges counts as dirty too. */
+        last->at = last->at < at ? last->at : at;
         last->end = last->end > end ? last->end : end;
     } else {
         f->dirty[f->n_dirty++] = (struct extent){at, end};
@@ -190,7 +191,7 @@ static void copy(int from, int to, off_t at, off_t end)
         size_t want = (size_t)(end - at) < sizeof(block) ? (size_t)(end - at) : sizeof(block);
         ssize_t n = syscall(SYS_pread64, from, block, want, at);
         if (n <= 0 || syscall(SYS_pwrite64, to, block, (size_t)n, at) != n)
-            return; /* the rest is beyond the file's end */
+            return; /* The rest of the range is beyond the end of the file. */
         at += n;
     }
 }
@@ -207,7 +208,7 @@ static void synced(struct file *f, int fd, bool is_written)
     pthread_mutex_unlock(&disk.lock);
 }
 
-/* ── what stands between ── */
+/* ── libc overrides ── */
 
 static int do_open(const char *path, int flags, mode_t mode)
 {

@@ -30,17 +30,17 @@ struct grpc_target {
     uint16_t port;
     struct list clients;
     unsigned connections, pings, cancelled;
-    struct buf told; /* messages, each as it is sent */
+    struct buf told; /* Messages from grpc_target_add_message, with gRPC framing. */
     bool is_stopped;
 };
 
-struct request { /* of a stream */
+struct request { /* State of one HTTP/2 stream. */
     struct list link;
     struct client *client;
     char path[32];
     struct buf in, out;
     size_t sent;
-    const char *status, *message; /* trailers; NULL: none */
+    const char *status, *message; /* The grpc-status and grpc-message trailers; none are sent if `status` is NULL. */
     bool stays_open, is_endless;
 };
 
@@ -49,7 +49,7 @@ struct request { /* of a stream */
         (uint8_t *)(uintptr_t)(name), (uint8_t *)(uintptr_t)(value), strlen(name), strlen(value), 0                    \
     }
 
-/* ── answers ── */
+/* ── responses ── */
 
 static ssize_t read_answer(nghttp2_session *h2, int32_t stream, uint8_t *out, size_t cap, uint32_t *flags,
                            nghttp2_data_source *source, void *arg)
@@ -57,7 +57,7 @@ static ssize_t read_answer(nghttp2_session *h2, int32_t stream, uint8_t *out, si
     struct request *r = source->ptr;
     if (r->is_endless) {
         memset(out, 0x7f, cap);
-        out[0] = r->sent == 0 ? 0 : 0x7f; /* not compressed, 2 GB long */
+        out[0] = r->sent == 0 ? 0 : 0x7f; /* The gRPC prefix announces an uncompressed 2 GB message. */
         r->sent += cap;
         return (ssize_t)cap;
     }
@@ -137,7 +137,7 @@ static void answer(nghttp2_session *h2, int32_t stream, struct request *r)
                             &(nghttp2_data_provider){.source.ptr = r, .read_callback = read_answer});
 }
 
-/* ── frames ── */
+/* ── HTTP/2 frame callbacks ── */
 
 static int on_begin(nghttp2_session *h2, const nghttp2_frame *frame, void *arg)
 {
@@ -165,7 +165,7 @@ static int on_data(nghttp2_session *h2, uint8_t flags, int32_t stream, const uin
     return 0;
 }
 
-/* A request is answered when it is complete; a stream when it has its first message. */
+/* Responds to a unary call when its request is complete, and to a streaming call when its first message arrives. */
 static int on_frame(nghttp2_session *h2, const nghttp2_frame *frame, void *arg)
 {
     struct client *c = arg;

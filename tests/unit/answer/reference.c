@@ -1,5 +1,5 @@
-/* The oracle's second half: which order the judged answer took and whether it may, and an encoder that writes the
- * packet record by record; see reference.h. */
+/* Validates the record order of the response under test, encodes the expected response in that order, and compares the
+ * two. See reference.h. */
 #include "tests/unit/answer/reference_private.h"
 
 #include <stdarg.h>
@@ -20,7 +20,7 @@ static const char *wrong(const char *fmt, ...)
     return complaint;
 }
 
-/* ── the order that the judged answer took ── */
+/* ── Record order validation ── */
 
 static bool is_rotation(const size_t *order, size_t n, size_t first, size_t group)
 {
@@ -67,7 +67,8 @@ static const char *check_order(const struct ref_world *w, const struct ref_set *
     return NULL;
 }
 
-/* Reads `n` records with pointer owners and matches them with the set. */
+/* Reads `n` records whose owner names are compression pointers, and stores each record's index within `set` in
+ * `order`. */
 static const char *read_order(const struct ref_set *set, const uint8_t *answer, size_t at, size_t len, size_t n,
                               size_t *order, uint32_t *ttl_s)
 {
@@ -86,7 +87,7 @@ static const char *read_order(const struct ref_set *set, const uint8_t *answer, 
     return NULL;
 }
 
-/* ── the encoder ── */
+/* ── Response encoder ── */
 
 struct out {
     uint8_t bytes[70000];
@@ -134,7 +135,8 @@ static void put_extras(struct out *o, const struct ref_set *set, const size_t *o
         for (size_t k = 0; k < rr->n_extras; k++) {
             uint32_t extra_ttl = set->is_dynamic ? ttl_s : rr->extras[k].ttl_s;
             if (!put_rr(o, owner, owner_len, rr->extras[k].type, extra_ttl, rr->extras[k].data, rr->extras[k].len)) {
-                o->len = len_before; /* all of a target or none, and none after it */
+                /* Out of space: drop all addresses of this target and skip the remaining targets. */
+                o->len = len_before;
                 o->ar = ar_before;
                 return;
             }
@@ -143,7 +145,8 @@ static void put_extras(struct out *o, const struct ref_set *set, const size_t *o
     }
 }
 
-/* The record that would have come next after a cut, or the longest of those that could. */
+/* Returns the index of the first record omitted from a truncated response. If several records could have come next,
+ * returns the longest. */
 static size_t next_record(const struct ref_set *set, const size_t *order, size_t n)
 {
     size_t first = 0, longest = 0;
@@ -164,7 +167,8 @@ static size_t next_record(const struct ref_set *set, const size_t *order, size_t
     return longest;
 }
 
-/* Writes the `n` records that the judged answer has, and checks that a cut was due where it made one. */
+/* Encodes the `n` records found in the response under test. If records were omitted, checks that the next one would not
+ * have fit. */
 static const char *put_set(struct out *o, const struct ref_set *set, uint16_t type, const size_t *order, size_t n,
                            size_t name_at, uint32_t ttl_s, bool is_tcp)
 {
@@ -223,7 +227,7 @@ static void put_soa(struct out *o, const struct ref_world *w, const char *domain
     }
 }
 
-/* An address is a zone of its own. */
+/* Each reverse name is treated as its own zone, so the query name owns the SOA record. */
 static void put_reverse_soa(struct out *o, const struct ref_world *w)
 {
     static const uint32_t numbers[] = {3600, 600, 86400};
@@ -303,7 +307,7 @@ static const char *compare(const struct out *o, const uint8_t *answer, size_t le
                  o->ns, o->ar);
 }
 
-/* Places what `name` has and says where the chain goes on: false, or true with the next name in `set`. */
+/* State for verifying one response while following its CNAME chain. */
 struct judgement {
     const struct ref_world *w;
     const struct ref_query *q;

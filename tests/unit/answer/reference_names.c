@@ -1,4 +1,4 @@
-/* The oracle's first half: which names there are and which records they have, by brute force over all instances. */
+/* Name lookup for the reference implementation. Finds a name's records by scanning all instances and static records. */
 #include "tests/unit/answer/reference_private.h"
 
 #include <ctype.h>
@@ -6,7 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-/* ── names as text ── */
+/* ── Name string helpers ── */
 
 void ref_fold(const char *in, bool loose, char out[NAME_CAP])
 {
@@ -60,11 +60,11 @@ size_t ref_get_name(const uint8_t *wire, char *out)
     return at + 1;
 }
 
-/* ── which names there are ── */
+/* ── Name existence ── */
 
 enum form { F_SERVICE, F_ID, F_TAG, F_ALIAS, F_TAG_ALIAS, F_PORT, F_END };
 
-/* Loosely below the domain, which compares exactly. */
+/* Lowercases `text` and maps '_' to '-' in the labels below `domain`, leaving the domain itself unchanged. */
 static bool fold_below(const char *text, const char *domain, char out[NAME_CAP])
 {
     ref_fold(text, true, out);
@@ -72,7 +72,7 @@ static bool fold_below(const char *text, const char *domain, char out[NAME_CAP])
     return true;
 }
 
-/* The name that an instance gives rise to, folded; false if there is none of that form and index. */
+/* Writes the instance's k-th DNS name of the given form, normalized. Returns false if there is no such name. */
 static bool instance_name(const struct ref_instance *i, enum form form, int k, const char *domain, char out[NAME_CAP])
 {
     char text[4 * NAME_CAP];
@@ -122,7 +122,7 @@ static bool has_static(const struct ref_world *w, const char *name, bool loose)
     return false;
 }
 
-/* Is somebody served among those of the same name? */
+/* Returns true if at least one instance that has this name is being served. */
 static bool form_is_served(const struct ref_world *w, enum form form, const char *domain, const char *name)
 {
     char other[NAME_CAP];
@@ -133,7 +133,8 @@ static bool form_is_served(const struct ref_world *w, enum form form, const char
     return false;
 }
 
-/* Does any name at or below this one have records? `loose` and `exact` are the question's name folded. */
+/* Returns true if a name below the query name has records; `or_equal` includes the query name itself. `exact` is the
+ * lowercased query name, and `loose` also has '_' mapped to '-'. */
 static bool something_below(const struct ref_world *w, const char *domain, const char *loose, const char *exact,
                             bool or_equal)
 {
@@ -156,7 +157,7 @@ static bool something_below(const struct ref_world *w, const char *domain, const
     return false;
 }
 
-/* ── which records ── */
+/* ── Record lookup ── */
 
 static struct ref_rr *new_rr(struct ref_set *set)
 {
@@ -191,7 +192,7 @@ static void add_address(struct ref_set *set, const uint8_t *address, size_t len,
     rr->weight = weight;
 }
 
-/* The host name of an instance. */
+/* Writes the host name that SRV and PTR records use for the instance. */
 static void target_of(const struct ref_instance *i, const char *domain, char out[4 * NAME_CAP])
 {
     snprintf(out, 4 * NAME_CAP, "%s.%s", i->id, i->service);
@@ -280,7 +281,8 @@ static bool find_form(const struct ref_world *w, enum form form, const char *dom
     set->is_dynamic = set->name_exists = true;
     bool is_address = type == T_A || type == T_AAAA;
     if (type == T_SRV && set->n > 1)
-        qsort(set->rrs, set->n, sizeof(set->rrs[0]), by_priority); /* merge sort in glibc: stable */
+        /* Relies on glibc's qsort() being a stable merge sort. */
+        qsort(set->rrs, set->n, sizeof(set->rrs[0]), by_priority);
     set->n_wanted = is_address && form != F_ID && w->policy.max_answers != 0 && w->policy.max_answers < set->n
                         ? w->policy.max_answers
                         : set->n;
@@ -300,7 +302,7 @@ static void add_static_extras(const struct ref_world *w, struct ref_set *set, st
         ref_get_name(set->rrs[i].rdata + target_at, other);
         ref_fold(other, false, other);
         if (strcmp(other, folded) == 0)
-            return; /* with the first record of that target */
+            return; /* An earlier record with this target already has its addresses. */
     }
     rr->target_at = target_at;
     for (uint16_t type = T_A; type <= T_AAAA; type += T_AAAA - T_A)
@@ -344,7 +346,7 @@ void ref_find(const struct ref_world *w, const char *domain, const char *name, u
     ref_fold(name, false, exact);
     size_t labels = strlen(exact) - strlen(domain);
     ref_fold(name, true, loose);
-    memcpy(loose + labels, domain, strlen(domain)); /* a domain compares exactly */
+    memcpy(loose + labels, domain, strlen(domain)); /* Undo the '_' mapping in the domain part. */
     if (has_static(w, exact, false)) {
         find_static(w, exact, type, set);
         return;
@@ -367,7 +369,7 @@ void ref_find(const struct ref_world *w, const char *domain, const char *name, u
     set->name_exists = something_below(w, domain, loose, exact, true);
 }
 
-/* ── addresses ── */
+/* ── Reverse lookups ── */
 
 void reference_reverse(const uint8_t *address, size_t len, char out[REF_REVERSE_TEXT])
 {
@@ -386,7 +388,8 @@ static bool is_at(const struct ref_instance *i, const char *exact)
     return (i->has_v4 && strcmp(v4, exact) == 0) || (i->has_v6 && strcmp(v6, exact) == 0);
 }
 
-/* The first eight, as far as they fit into 400 bytes, so that every client can take them. */
+/* Returns PTR records for at most the first eight instances and at most 400 bytes, so that the response fits every
+ * client's UDP buffer. */
 bool ref_find_reverse(const struct ref_world *w, const char *exact, uint16_t type, struct ref_set *set)
 {
     struct ref_rr *rrs = set->rrs;

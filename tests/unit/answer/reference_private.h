@@ -1,5 +1,5 @@
-/* What the two halves of the oracle share: the records of a name (reference_names.c) and the judgement (reference.c).
- */
+/* Declarations shared by the reference implementation's name lookup (reference_names.c) and response verification
+ * (reference.c). */
 #ifndef TESTS_UNIT_ANSWER_REFERENCE_PRIVATE_H
 #define TESTS_UNIT_ANSWER_REFERENCE_PRIVATE_H
 
@@ -29,7 +29,7 @@ struct ref_rr {
     size_t len;
     uint32_t weight;
     uint16_t priority;
-    size_t target_at; /* in rdata, of the name that the extras belong to; 0 with no extras */
+    size_t target_at; /* Offset in rdata of the name that owns the additional records, or 0 if none. */
     struct {
         uint16_t type;
         uint32_t ttl_s;
@@ -39,7 +39,7 @@ struct ref_rr {
     size_t n_extras;
 };
 
-/* What a name has of one type, or why not. */
+/* Result of a lookup: the RRset for one name and type, or the details of the negative answer. */
 struct ref_set {
     bool name_exists, is_dynamic, is_rotated;
     struct ref_rr *rrs;
@@ -49,19 +49,19 @@ struct ref_set {
     bool has_cname;
     char target[NAME_CAP];
     char ede_text[64];
-    int ede; /* -1: none */
+    int ede; /* Extended DNS Error code, or -1 for none. */
     bool is_any;
 };
 
-/* Lower case, and '_' as '-' but at the beginning of a label if `loose`. in == out is allowed. */
+/* Lowercases a name. If `loose` is set, also maps '_' to '-' except at the start of a label. `in` may equal `out`. */
 void ref_fold(const char *in, bool loose, char out[NAME_CAP]);
-bool ref_ends_with(const char *name, const char *suffix); /* at a label's boundary */
+bool ref_ends_with(const char *name, const char *suffix); /* Matches whole labels only. */
 const char *ref_domain_of(const struct ref_world *w, const char *exact);
-size_t ref_put_name(uint8_t *out, const char *name); /* text to wire; returns the length in wire form */
-size_t ref_get_name(const uint8_t *wire, char *out); /* wire to text, likewise */
-/* What `name` in `domain` has of `type`; set->rrs has room for RRS_MAX. */
+size_t ref_put_name(uint8_t *out, const char *name); /* Text to wire format; returns the wire length. */
+size_t ref_get_name(const uint8_t *wire, char *out); /* Wire format to text; returns the wire length. */
+/* Looks up the records of `type` for `name` in `domain`. set->rrs must have room for RRS_MAX records. */
 void ref_find(const struct ref_world *w, const char *domain, const char *name, uint16_t type, struct ref_set *set);
-/* The same of a name outside the domains, folded; false: it is of no instance's address. */
+/* Looks up a lowercase reverse name. Returns false if no instance has the corresponding address. */
 bool ref_find_reverse(const struct ref_world *w, const char *exact, uint16_t type, struct ref_set *set);
 
 static inline uint16_t ref_get16(const uint8_t *p)

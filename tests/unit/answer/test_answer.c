@@ -1,4 +1,4 @@
-/* Ordinary questions, one after the other: what is asked, what comes back. */
+/* Tests the responses to ordinary DNS queries. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stdio.h>
@@ -13,7 +13,7 @@
 
 static struct scene scene;
 
-/* The answer as text, one record per line, sections separated by their names; in the order of the packet. */
+/* The last response as text: one record per line in packet order, each prefixed with its section name. */
 static char text[65536];
 
 static void add_section(const char *name, const ldns_rr_list *rrs)
@@ -88,7 +88,8 @@ static void test_instance_by_name(void **state)
     scene_add(&scene, "web",
               &(struct scene_instance){
                   .id = "a", .address = "10.0.0.1,2001:db8::1", .meta = {{"version", "2"}, {"zone", "eu"}}});
-    scene_drain(&scene, "web", "a", false); /* served no more, yet an SRV that is out there must not dangle */
+    /* A drained instance's name must still resolve, because cached SRV records may point to it. */
+    scene_drain(&scene, "web", "a", false);
     scene_flush(&scene);
     assert_string_equal(ask("a.web.service.local", DNS_AAAA),
                         "NOERROR aa\nan a.web.service.local. 5 IN AAAA 2001:db8::1\n");
@@ -124,7 +125,8 @@ static void test_nobody_to_serve(void **state)
     struct service_policy nx = {.ttl_s = 5, .max_answers = 8, .on_empty = ON_EMPTY_NXDOMAIN};
     scene_policy(&scene, &nx, NULL, 0);
     scene_flush(&scene);
-    assert_memory_equal(ask("web.service.local", DNS_A), "NOERROR aa\n", 11); /* a.web exists below it */
+    /* Not NXDOMAIN, because a.web.service.local exists below this name. */
+    assert_memory_equal(ask("web.service.local", DNS_A), "NOERROR aa\n", 11);
     assert_memory_equal(ask("_web._tcp.service.local", DNS_SRV), "NXDOMAIN aa\n", 12);
     nx.on_empty = ON_EMPTY_ALL;
     scene_policy(&scene, &nx, NULL, 0);
@@ -132,7 +134,8 @@ static void test_nobody_to_serve(void **state)
     assert_string_equal(ask("web.service.local", DNS_A), "NOERROR aa\nan web.service.local. 5 IN A 10.0.0.1\n");
 }
 
-/* What is told where nobody of a tag is served follows its instances, whoever else of the service is served. */
+/* When no instance with a tag is served, the Extended DNS Error text tracks the states of the tagged instances only,
+ * even if other instances of the service are healthy. */
 static void test_nobody_of_a_tag(void **state)
 {
     scene_add(&scene, "web",
@@ -147,7 +150,7 @@ static void test_nobody_of_a_tag(void **state)
     assert_memory_equal(scene.packet + len - 22, "1 registered, 0 served", 22);
 }
 
-/* The address that comes along with the NS record is the one that a question for it gets. */
+/* The name server's address in the additional section comes from the zone file, as it does for a direct query. */
 static void test_name_server_of_the_zone_file(void **state)
 {
     struct scene_options o = {.domains = {"service.local"}, .zones = {"ns IN A 192.0.2.1\n_dns._udp SRV 0 1 53 ns\n"}};
@@ -184,7 +187,7 @@ static void test_apex(void **state)
                                                       "ar ns.service.local. 5 IN AAAA 2001:db8::53\n");
     assert_string_equal(ask("ns.service.local", DNS_A), "NOERROR aa\nan ns.service.local. 5 IN A 192.0.2.53\n");
     scene_add(&scene, "web", &(struct scene_instance){.id = "a", .address = "10.0.0.1"});
-    scene_flush(&scene); /* the serial is the revision */
+    scene_flush(&scene); /* The SOA serial follows the registry revision. */
     char expected[32];
     snprintf(expected, sizeof(expected), " %u 3600 ", (unsigned)registry_revision(scene.registry));
     assert_non_null(strstr(ask("service.local", DNS_SOA), expected));
@@ -205,11 +208,11 @@ static void test_chains(void **state)
                         "NOERROR aa\nan www.service.local. 300 IN CNAME web.service.local.\n"
                         "an web.service.local. 5 IN A 10.0.0.1\n");
     scene_ask(&scene, "c1.service.local", DNS_A);
-    assert_int_equal(scene_header(scene.packet).an, 9);    /* eight links and the address */
-    assert_string_equal(ask("round.service.local", DNS_A), /* a loop over two files: each link once */
+    assert_int_equal(scene_header(scene.packet).an, 9);    /* Eight CNAME records and the A record. */
+    assert_string_equal(ask("round.service.local", DNS_A), /* A loop across two zones lists each CNAME once. */
                         "NOERROR aa\nan round.service.local. 300 IN CNAME round.corp.example.\n"
                         "an round.corp.example. 300 IN CNAME round.service.local.\n");
-    /* RFC 8482: a CNAME answers ANY, nothing is made up beside it */
+    /* RFC 8482: an ANY query for an alias returns only the CNAME, without a synthesized HINFO record. */
     assert_string_equal(ask("www.service.local", DNS_ANY),
                         "NOERROR aa\nan www.service.local. 300 IN CNAME web.service.local.\n");
 }

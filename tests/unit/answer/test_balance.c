@@ -1,6 +1,6 @@
-/* Balancing as a property: with one worker, k equal instances and n*k questions each instance comes first
- * exactly n times; weights are exact; a lot is fair by chi-square. Whatever the number of instances, whoever else asks,
- * and across changes. */
+/* Tests load balancing. With one worker, k instances of equal weight and n*k queries, each instance is listed first
+ * exactly n times. Weighted rotation is exact, and random order passes a chi-square test. This must hold for any number
+ * of instances, regardless of other queries, and across registry changes. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stdio.h>
@@ -15,12 +15,12 @@
 #define INSTANCES_MAX 5000
 
 static struct scene scene;
-static unsigned firsts[65536]; /* by the low two bytes of the address, or by port */
+static unsigned firsts[65536]; /* How often each instance was listed first, by instance number. */
 static unsigned seen[65536];
 
 static const struct service_policy rotate = {.ttl_s = 5, .max_answers = 8, .answer = ANSWER_FEW, .order = ORDER_ROTATE};
 
-/* Instance i: 10.0.x.y and 2001:db8::x:y with its number in the low bytes, and as its port (plus one). */
+/* Registers instance i. Its number is encoded in the low two bytes of both addresses, and its port is i + 1. */
 static void add(unsigned i, unsigned weight, unsigned priority)
 {
     char id[16], address[64];
@@ -50,7 +50,7 @@ static void begin(const struct service_policy *policy)
     scene_init(&scene, &(struct scene_options){.policy = *policy});
 }
 
-/* The number of the instance in the record at `at`, whose owner is a pointer. */
+/* Returns the instance number encoded in the record at offset `at`. The owner name must be a compression pointer. */
 static unsigned number_at(size_t at)
 {
     const uint8_t *rdata = scene.packet + at + 12;
@@ -64,7 +64,7 @@ static unsigned number_at(size_t at)
     }
 }
 
-/* Asks once, counts who is first and who is there at all. Returns who is first. */
+/* Sends one query and updates `firsts` and `seen`. Returns the number of the instance that is listed first. */
 static unsigned ask_of(uint16_t type, bool is_tcp, unsigned reader)
 {
     struct scene_query q = {.name = "web.service.local",
@@ -111,7 +111,7 @@ static void test_equal_instances_take_turns(void **state)
             forget();
             ask(types[t], times * k);
             expect_each(firsts, k, times);
-            if (types[t] != DNS_SRV) /* a subset is fair, too */
+            if (types[t] != DNS_SRV) /* Each instance is in the returned subset equally often. */
                 expect_each(seen, k, times * (k < 8 ? k : 8));
         }
         scene_fini(&scene);
@@ -122,7 +122,8 @@ static void test_dual_stack_pairs(void **state)
 {
     begin(&rotate);
     add_equal(4);
-    for (unsigned i = 0; i < 8; i++) { /* getaddrinfo: A and AAAA in turn, each type counts alone */
+    /* Alternate A and AAAA queries as getaddrinfo() does. Each type rotates independently. */
+    for (unsigned i = 0; i < 8; i++) {
         ask(DNS_A, 1);
         ask(DNS_AAAA, 1);
     }
@@ -215,7 +216,8 @@ static void test_turns_go_on_across_changes(void **state)
     begin(&rotate);
     add_equal(5);
     forget();
-    for (unsigned i = 0; i < 15; i++) { /* something else of the same service changes after each question */
+    /* The rotation continues even though an instance's port changes after each query. */
+    for (unsigned i = 0; i < 15; i++) {
         ask(DNS_A, 1);
         scene_add(&scene, "web",
                   &(struct scene_instance){.id = "n0", .address = "10.0.0.0,2001:db8::", .port = 9000 + i});
@@ -223,7 +225,7 @@ static void test_turns_go_on_across_changes(void **state)
     }
     expect_each(firsts, 5, 3);
     forget();
-    for (unsigned i = 0; i < 10; i++) { /* and across reloads */
+    for (unsigned i = 0; i < 10; i++) { /* The rotation also continues across reloads. */
         ask(DNS_A, 1);
         assert_int_equal(scene_configure(&scene, &(struct scene_options){.policy = rotate}), 0);
         scene_flush(&scene);
@@ -247,7 +249,7 @@ static void test_workers_count_alone(void **state)
     for (unsigned i = 0; i < 30; i++)
         ask_of(DNS_A, false, i % 2);
     expect_each(firsts, 3, 10);
-    unsigned before = ask_of(DNS_A, false, 0); /* whatever the other one does in between */
+    unsigned before = ask_of(DNS_A, false, 0); /* Queries to worker 1 must not advance worker 0's rotation. */
     for (unsigned i = 0; i < 4; i++)
         ask_of(DNS_A, false, 1);
     assert_int_equal(ask_of(DNS_A, false, 0), (before + 1) % 3);
@@ -275,8 +277,8 @@ static void test_answer_modes(void **state)
     scene_fini(&scene);
 }
 
-/* Chi-square of the first place against the weights; 99.9 % of 9 degrees of freedom is 27.9. The generator is seeded.
- */
+/* Returns the chi-square statistic of how often each instance was listed first, relative to its weight. The 99.9 %
+ * critical value for 9 degrees of freedom is 27.9. The random generator has a fixed seed. */
 static double chi_square(const unsigned *weights, unsigned k, unsigned sum, unsigned times)
 {
     double chi = 0;
@@ -304,12 +306,12 @@ static void test_lots_are_fair(void **state)
         ask(types[t], 20000);
         double chi = chi_square(weights, 10, sum, 20000);
         assert_true(chi < 27.9);
-        assert_true(chi > 0.5); /* a lot, not a rotation */
+        assert_true(chi > 0.5); /* A near-perfect fit would indicate rotation, not random order. */
     }
     scene_fini(&scene);
 }
 
-/* By lot, each place is drawn: who stands second is not simply the next of the ring. */
+/* In random order every position is drawn separately: the second record is not always the successor of the first. */
 static void test_each_place_is_drawn(void **state)
 {
     struct service_policy policy = rotate;
@@ -325,7 +327,7 @@ static void test_each_place_is_drawn(void **state)
     scene_fini(&scene);
 }
 
-/* Few of many: weights count for every place, not only for the first. */
+/* When a response holds a subset of the instances, weights apply to every position, not only the first. */
 static void test_weights_count_for_each_place(void **state)
 {
     struct service_policy policy = rotate;
@@ -358,7 +360,7 @@ static void test_fixed_order(void **state)
     scene_fini(&scene);
 }
 
-/* PICK on the same terms. */
+/* The PICK command honors weights and priorities in the same way as DNS responses. */
 static void test_pick(void **state)
 {
     begin(&rotate);

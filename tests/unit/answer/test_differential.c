@@ -1,6 +1,6 @@
-/* Two encoders, one contract: random registries, random questions, and every answer of the fast path judged byte for
- * byte by tests/unit/answer/reference.c and read by ldns. A failure prints its seed; `test_answer_differential SEED`
- * runs that one alone. */
+/* Differential test with random registries and random queries. Every response is compared byte for byte with the
+ * reference implementation (tests/unit/answer/reference.c) and parsed with ldns. A failure prints its seed;
+ * `test_differential SEED` repeats the small-registry test with that seed only. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stdio.h>
@@ -60,7 +60,7 @@ static uint32_t below(uint32_t n)
     return rng_below(&rng, n);
 }
 
-/* ── static records, read by ldns ── */
+/* ── Static records, parsed with ldns ── */
 
 static struct ref_static *add_static(const char *owner, uint16_t type, uint32_t ttl_s)
 {
@@ -107,7 +107,7 @@ static void read_zone(const char *text, const char *apex)
     free(copy);
 }
 
-/* What an apex without a zone file has. */
+/* Adds the SOA, NS and name server address records that the server generates for a domain without a zone file. */
 static void synthesise(const char *apex)
 {
     char name[128];
@@ -135,7 +135,7 @@ static void synthesise(const char *apex)
     memcpy(aaaa->rdata, v6, aaaa->len = 16);
 }
 
-/* ── a random registry, told to both ── */
+/* ── Random changes, applied to both the registry and the reference model ── */
 
 static void random_instance(struct ref_instance *i, const char *service, const char *id)
 {
@@ -223,7 +223,8 @@ static void register_random(void)
     random_instance(&i, service, id);
     uint32_t lease_ms = below(2) == 0 ? 0 : 1000 + below(20) * 1000;
     bool has_check = below(3) == 0;
-    if (at < world.n_instances) { /* a replacement keeps the history of unchanged checks: begin anew instead */
+    /* Deregister first, because replacing an instance would preserve the state of its unchanged checks. */
+    if (at < world.n_instances) {
         scene_remove(&scene, service, id);
         memmove(&instances[at], &instances[at + 1], (world.n_instances - at - 1) * sizeof(i));
         world.n_instances--;
@@ -248,7 +249,8 @@ static void remove_random(void)
 
 static void pass_time(void)
 {
-    scene_advance(&scene, below(12) == 0 ? 61000 : 500 + below(3000)); /* long enough for names to become cold */
+    /* 61 seconds is long enough for unused names to be evicted from the response cache. */
+    scene_advance(&scene, below(12) == 0 ? 61000 : 500 + below(3000));
     for (size_t i = 0; i < world.n_instances;) {
         struct service *s = registry_service(scene.registry, instances[i].service);
         if (s != NULL && registry_instance(s, instances[i].id) != NULL) {
@@ -283,7 +285,7 @@ static void change(void)
     }
 }
 
-/* ── random questions ── */
+/* ── Random queries ── */
 
 static void random_case(char *name)
 {
@@ -336,7 +338,8 @@ static void random_name(char out[512])
         snprintf(out, 512, "%s.%s", service, domain);
         break;
     }
-    for (char *c = out; *c != '\0'; c++) /* services know no difference; static names and domains do */
+    /* Randomly swap '_' and '-'. They are equivalent in service names, but not in static names or domains. */
+    for (char *c = out; *c != '\0'; c++)
         if ((*c == '_' || *c == '-') && c != out && c[-1] != '.' && below(8) == 0)
             *c = *c == '_' ? '-' : '_';
     random_case(out);
@@ -344,7 +347,7 @@ static void random_name(char out[512])
 
 static uint8_t packets[ANSWER_BATCH][DNS_TCP_MAX];
 
-/* One question of a batch. */
+/* One query in a batch. */
 struct asked {
     char name[512];
     struct scene_query q;
@@ -371,7 +374,7 @@ static void random_query(struct asked *a, bool is_tcp)
     a->len = scene_query(a->query, &a->q);
     a->is_sound = below(8) != 0;
     if (!a->is_sound && below(4) == 0)
-        a->query[2] |= 0x80; /* an answer */
+        a->query[2] |= 0x80; /* Set QR, which marks the message as a response. */
     else if (!a->is_sound)
         a->len = below((uint32_t)a->len);
 }
@@ -403,7 +406,7 @@ static void judge(const struct asked *a, const uint8_t *answer, size_t len)
     assert_int_equal(status, LDNS_STATUS_OK);
 }
 
-/* Questions of all kinds in one batch, with unsound ones between them. */
+/* Submits a batch of `n` random queries, some of them malformed, and verifies every response. */
 static void ask(unsigned n)
 {
     static struct asked asked[ANSWER_BATCH];
@@ -429,7 +432,7 @@ static void ask(unsigned n)
             judge_unsound(&asked[i], packets[i], items[i].len);
 }
 
-/* ── the test ── */
+/* ── Tests ── */
 
 static void run_world(unsigned n_first, unsigned n_rounds, unsigned n_questions)
 {

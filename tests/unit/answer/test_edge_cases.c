@@ -1,5 +1,5 @@
-/* Packets that no resolver sends, or should: each gets the answer that its RFC names, or silence. Queries end at a
- * guard page, so that a read past the end is a crash. */
+/* Tests malformed and unusual queries. Each must get the response that its RFC specifies, or be dropped. The fuzz test
+ * places its buffers next to a guard page so that an overrun crashes. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stdio.h>
@@ -106,13 +106,13 @@ static void test_question_counts(void **state)
 static void test_malformed_names(void **state)
 {
     ask_web(false);
-    query[12] = 0xc0; /* a pointer */
+    query[12] = 0xc0; /* Compression pointer in the query name. */
     query[13] = 12;
     expect_formerr(false);
     ask_web(false);
-    query[12] = 0x41; /* a label type that never came */
+    query[12] = 0x41; /* Unsupported extended label type. */
     expect_formerr(false);
-    ask_web(false); /* over 255 */
+    ask_web(false); /* Name longer than 255 bytes. */
     query_len = DNS_HEADER_LEN;
     for (int i = 0; i < 5; i++) {
         uint8_t label[64] = {63};
@@ -147,24 +147,24 @@ static void test_trailing_bytes(void **state)
 static void test_opt(void **state)
 {
     static const uint8_t opt[11] = {0, 0, 41, 4, 0xd0};
-    ask_web(true); /* two */
+    ask_web(true); /* Two OPT records. */
     append(opt, 11);
     set_count(10, 2);
     expect_formerr(true);
-    ask_web(false); /* not at the root */
+    ask_web(false); /* OPT record whose owner is not the root. */
     append("\1x", 2);
     append(opt, 11);
     set_count(10, 1);
     expect_formerr(true);
-    ask_web(false); /* in the answer section */
+    ask_web(false); /* OPT record in the answer section. */
     append(opt, 11);
     set_count(6, 1);
     expect_formerr(true);
-    ask_web(true); /* an option that runs over */
+    ask_web(true); /* EDNS option that extends past the end of the OPT record. */
     query[query_len - 1] = 4;
     append("\0\1\0\1", 4);
     expect_formerr(true);
-    ask_web(true); /* version 1 */
+    ask_web(true); /* Unsupported EDNS version 1. */
     query[query_len - 5] = 1;
     size_t len = send_udp();
     assert_int_equal(rcode(), DNS_BADVERS & 0xf);
@@ -196,7 +196,7 @@ static void test_opcodes(void **state)
         assert_int_equal(scene.packet[2], 0x80 | opcode << 3 | 1);
         assert_int_equal(scene_header(scene.packet).qd, 1);
     }
-    ask_web(false); /* DSO, RFC 8490, has no question */
+    ask_web(false); /* A DNS Stateful Operations message (RFC 8490) has no question section. */
     query[2] = 6 << 3;
     set_count(4, 0);
     query_len = DNS_HEADER_LEN;
@@ -233,14 +233,15 @@ static void test_tsig(void **state)
     assert_non_null(ldns_pkt_tsig(p));
     assert_true(ldns_pkt_edns(p));
     assert_int_equal(ldns_rdf2native_int16(ldns_rr_rdf(ldns_pkt_tsig(p), 5)), DNS_BADKEY);
-    assert_int_equal(ldns_rdf_size(ldns_rr_rdf(ldns_pkt_tsig(p), 3)), 2); /* unsigned */
+    /* The MAC is empty: the error response is unsigned. */
+    assert_int_equal(ldns_rdf_size(ldns_rr_rdf(ldns_pkt_tsig(p), 3)), 2);
     ldns_pkt_free(p);
-    ask_web(false); /* not last */
+    ask_web(false); /* TSIG record that is not the last record. */
     append(tsig, sizeof(tsig));
     append("\0\0\51\4\xd0\0\0\0\0\0\0", 11);
     set_count(10, 2);
     expect_formerr(true);
-    ask_web(false); /* cut short inside */
+    ask_web(false); /* TSIG record with truncated RDATA. */
     append(tsig, sizeof(tsig));
     query[query_len - 1] = 9;
     set_count(10, 1);
@@ -271,14 +272,14 @@ static void test_refused_client(void **state)
     ask_web(true);
     size_t len = send_with(&(struct answer_request){.now_ms = scene.now_ms + SCENE_LAG_MS}, true);
     assert_int_equal(rcode(), DNS_REFUSED);
-    assert_memory_equal(scene.packet + len - 6, "\0\17\0\2\0\22", 6); /* EDE 18 */
+    assert_memory_equal(scene.packet + len - 6, "\0\17\0\2\0\22", 6); /* EDE 18: Prohibited. */
     query_len = scene_query(query, &(struct scene_query){.name = "example.org", .type = DNS_A, .has_edns = true});
     len = send_udp();
     assert_int_equal(rcode(), DNS_REFUSED);
-    assert_memory_equal(scene.packet + len - 6, "\0\17\0\2\0\24", 6); /* EDE 20 */
+    assert_memory_equal(scene.packet + len - 6, "\0\17\0\2\0\24", 6); /* EDE 20: Not Authoritative. */
 }
 
-/* One query of any client; returns the item. */
+/* Submits one A query with the given policy for out-of-zone names. Returns the processed batch item. */
 static struct answer_item send_for(const char *name, enum answer_outside outside)
 {
     struct answer_request rq = {.now_ms = scene.now_ms + SCENE_LAG_MS};
@@ -304,7 +305,7 @@ static void test_questions_outside(void **state)
     item = send_for("www.example", OUTSIDE_IS_FORWARDED);
     assert_true(item.len == 0 && item.again == 0 && item.outside == query_len);
     assert_memory_equal(scene.packet, query, query_len);
-    assert_int_equal(c->queries, queries); /* the forwarder counts it */
+    assert_int_equal(c->queries, queries); /* Forwarded queries are counted by the forwarder. */
     item = send_for("nobody.service.local", OUTSIDE_IS_FORWARDED);
     assert_true(item.outside == 0 && rcode() == DNS_NXDOMAIN && (scene.packet[3] & DNS_RA) != 0);
     item = send_for("nobody.service.local", OUTSIDE_IS_PROHIBITED);
@@ -314,8 +315,8 @@ static void test_questions_outside(void **state)
 static void test_flags(void **state)
 {
     ask_web(false);
-    query[2] = 0x05; /* RD, and an AA that is not ours to copy */
-    query[3] = 0x30; /* AD, CD */
+    query[2] = 0x05; /* Set RD, and AA, which the server must not copy from the query. */
+    query[3] = 0x30; /* Set AD and CD. Only CD is copied to the response. */
     send_udp();
     assert_int_equal(scene_header(scene.packet).flags, DNS_QR | DNS_AA | DNS_RD | DNS_CD);
     assert_int_equal(scene_configure(&scene, &(struct scene_options){.has_ra = true}), 0);
@@ -336,7 +337,7 @@ static void test_keepalive(void **state)
     assert_int_equal(rcode(), DNS_NOERROR);
 }
 
-/* ── noise, with nothing readable behind the query ── */
+/* ── Fuzzing with a guard page after the buffer ── */
 
 static uint8_t *guarded_end(void)
 {
@@ -347,7 +348,7 @@ static uint8_t *guarded_end(void)
     return m + room;
 }
 
-/* Mutates a good query a little, or makes up one. */
+/* Writes either a slightly mutated valid query or random bytes to `out`. Returns the length. */
 static size_t noise(struct rng *rng, uint8_t *out)
 {
     if (rng_below(rng, 4) == 0) {
@@ -393,16 +394,16 @@ static void test_noise(void **state)
         ldns_status status = ldns_wire2pkt(&p, at, n);
         ldns_pkt_free(p);
         assert_int_equal(status, LDNS_STATUS_OK);
-        ask_web(false); /* a query that fills its buffer to the edge is read without a step beyond */
+        ask_web(false); /* A query that ends exactly at the guard page must be parsed without reading past its end. */
         at = edge - query_len;
         memcpy(at, packet, len < query_len ? len : query_len);
         item = (struct answer_item){.packet = at, .len = query_len, .cap = query_len};
         if (len >= query_len)
-            answer_batch(reader, &rq, &item, 1); /* of a name that is built */
+            answer_batch(reader, &rq, &item, 1); /* The name is already cached, so no retry is needed. */
     }
 }
 
-/* The last option of the answer is this Extended DNS Error. */
+/* Returns true if the last EDNS option of the response is the Extended DNS Error `code`. */
 static bool has_ede(size_t len, uint8_t code)
 {
     const uint8_t option[] = {0, DNS_OPTION_EDE, 0, 2, 0, code};
@@ -423,19 +424,21 @@ static void test_an_old_view_is_told(void **state)
     query_len = scene_query(query, &(struct scene_query){.name = "no.service.local", .type = DNS_A, .has_edns = true});
     assert_true(has_ede(send_udp(), EDE_STALE));
     query_len = scene_query(query, &(struct scene_query){.name = "example.org", .type = DNS_A, .has_edns = true});
-    assert_true(has_ede(send_udp(), EDE_NOT_AUTHORITATIVE)); /* which is as true as ever */
+    /* Stale data does not change the error for an out-of-zone name. */
+    assert_true(has_ede(send_udp(), EDE_NOT_AUTHORITATIVE));
     answers_set_view(scene.answers, VIEW_CURRENT);
     ask_web(true);
     assert_false(has_ede(send_udp(), EDE_STALE));
 }
 
-/* What is told of the view never takes the place of a record. */
+/* The Stale Answer EDE option is omitted if it does not fit. It never displaces a record. */
 static void test_an_old_view_cuts_nothing(void **state)
 {
     unsigned n_told = 0, n_dropped = 0;
     for (int i = 0; i < 20; i++) {
         char id[16], address[32];
-        snprintf(id, sizeof(id), "i%02d", i); /* all of one length: they take turns */
+        /* Equal-length IDs keep the response size constant as the records rotate. */
+        snprintf(id, sizeof(id), "i%02d", i);
         snprintf(address, sizeof(address), "10.1.0.%d", i);
         scene_add(&scene, "many", &(struct scene_instance){.id = id, .address = address});
     }

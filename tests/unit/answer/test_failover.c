@@ -1,4 +1,4 @@
-/* For which names other clusters are asked, and for which they are not. */
+/* Tests which queries fail over to another cluster and which are answered locally. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stdlib.h>
@@ -13,7 +13,7 @@
 #define DC3 33
 
 static struct scene s;
-static const uint8_t client[4] = {10, 2, 0, 9}; /* who asks */
+static const uint8_t client[4] = {10, 2, 0, 9}; /* Source address of all queries. */
 
 static void begin_with(const struct scene_options *o, enum on_empty on_empty)
 {
@@ -36,7 +36,8 @@ static int finish(void **state)
     return 0;
 }
 
-/* Whom the question leads to: a cluster, 1: outside, 0: it is answered. */
+/* Submits a query and returns its destination: the ID of a failover cluster, 1 if it is forwarded as out of zone, or 0
+ * if it is answered locally. */
 static uint64_t asks(const char *name, uint16_t type, bool no_rd)
 {
     uint8_t query[512];
@@ -69,21 +70,26 @@ static void a_service_with_nobody_is_asked_for_elsewhere(void **state)
                                         "_v1._web._tcp.service.local", "_http._tcp.web.service.local"};
     for (size_t i = 0; i < sizeof(names) / sizeof(names[0]); i++) {
         assert_int_equal(asks(names[i], DNS_SRV, false), DC2);
-        assert_int_equal(asks(names[i], DNS_SRV, true), 0); /* another cluster asks */
+        /* Queries without RD, which other clusters send, never fail over. */
+        assert_int_equal(asks(names[i], DNS_SRV, true), 0);
     }
     assert_int_equal(asks("web.service.local", DNS_A, false), DC2);
     assert_int_equal(asks("web.service.local", DNS_AAAA, false), DC2);
     assert_int_equal(asks("web.service.local", DNS_TXT, false), 0);
-    assert_int_equal(asks("v1.web.service.local", DNS_TXT, false), DC2); /* not to be denied if others have it */
+    /* A local NXDOMAIN would be wrong if another cluster has this tag, so every query type fails over. */
+    assert_int_equal(asks("v1.web.service.local", DNS_TXT, false), DC2);
     scene_add(&s, "web", &(struct scene_instance){.id = "a1", .address = "10.0.0.1"});
     assert_int_equal(scene_flush(&s), 0);
-    for (size_t i = 0; i < sizeof(names) / sizeof(names[0]); i++) /* somebody, but nobody with the tag or the port */
+    /* The service now has an instance, but it lacks the tag and the named port, so those names still fail over. */
+    for (size_t i = 0; i < sizeof(names) / sizeof(names[0]); i++)
         assert_int_equal(asks(names[i], DNS_SRV, false), i < 2 ? 0 : DC2);
-    assert_int_equal(asks("web.service.local", DNS_AAAA, false), 0); /* there is somebody, who has none */
+    /* No failover: a healthy instance exists, even though it has no IPv6 address. */
+    assert_int_equal(asks("web.service.local", DNS_AAAA, false), 0);
     scene_drain(&s, "web", "a1", false);
     assert_int_equal(scene_flush(&s), 0);
     assert_int_equal(asks("web.service.local", DNS_A, false), DC2);
-    assert_int_equal(asks("a1.web.service.local", DNS_AAAA, false), 0); /* that one and no other */
+    /* The name of a specific local instance never fails over. */
+    assert_int_equal(asks("a1.web.service.local", DNS_AAAA, false), 0);
 }
 
 static void services_that_nobody_knows_have_the_default(void **state)
@@ -92,7 +98,8 @@ static void services_that_nobody_knows_have_the_default(void **state)
     assert_int_equal(asks("db.service.local", DNS_A, false), DC3);
     assert_int_equal(asks("_db._tcp.service.local", DNS_SRV, false), DC3);
     assert_int_equal(asks("db.service.local", DNS_A, true), 0);
-    assert_int_equal(asks("www.example.service.local", DNS_A, false), 0); /* of a search list */
+    /* Names produced by a resolver's search list do not fail over. */
+    assert_int_equal(asks("www.example.service.local", DNS_A, false), 0);
     assert_int_equal(scene_configure(&s, &(struct scene_options){0}), 0);
     assert_int_equal(asks("db.service.local", DNS_A, false), 0);
 }
@@ -123,16 +130,17 @@ static void others_come_before_all_that_are_registered(void **state)
     assert_int_equal(scene_header(s.packet).an, 1);
 }
 
-/* An instance in any of them is nearer than another cluster. */
+/* An instance in any region of the local cluster is preferred to another cluster. */
 static void regions_of_this_cluster_come_before_others(void **state)
 {
     struct config_region regions[] = {
         {.name = "east"}, {.name = "west", .subnets = {{.prefix_len = 8, .address = {10}}}, .n_subnets = 1}};
     begin(&(struct scene_options){.failover = DC3, .regions = {.regions = regions, .n = 2, .threshold = 70}});
-    assert_int_equal(asks("web.service.local", DNS_A, false), DC2); /* there is nobody at all */
+    assert_int_equal(asks("web.service.local", DNS_A, false), DC2); /* No region has an instance yet. */
     scene_add(&s, "web", &(struct scene_instance){.id = "a1", .address = "192.0.2.1", .region = "east"});
     assert_int_equal(scene_flush(&s), 0);
-    assert_int_equal(asks("web.service.local", DNS_A, false), 0); /* a client in the west */
+    /* The client is in region "west" and gets the instance in "east". */
+    assert_int_equal(asks("web.service.local", DNS_A, false), 0);
     assert_int_equal(scene_header(s.packet).an, 1);
     assert_int_equal(asks("web.service.local", DNS_AAAA, false), 0);
     assert_int_equal(asks("v1.web.service.local", DNS_A, false), DC2);

@@ -1,4 +1,4 @@
-/* How many answers a network gets, on virtual time, and what is told of those that get no more. */
+/* Tests per-network response rate limiting and its logging, on virtual time. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stdio.h>
@@ -70,7 +70,7 @@ static void so_many_a_second_after_as_many_at_once(void **state)
     now_ms += 3600000;
     assert_int_equal(answers_v4(192, 0, 2, 1, 1000), RATE);
     unsigned got = 0;
-    for (int i = 0; i < 10000; i++) { /* ten seconds of three times as much */
+    for (int i = 0; i < 10000; i++) { /* Query at three times the limit for ten seconds. */
         now_ms++;
         got += i % 10 < 3 ? answers_v4(192, 0, 2, 1, 1) : 0;
     }
@@ -84,13 +84,13 @@ static void neighbours_share_and_others_do_not(void **state)
     assert_int_equal(answers_v4(192, 0, 2, 254, 1000), 0);
     assert_int_equal(answers_v4(192, 0, 3, 1, 1000), RATE);
     assert_int_equal(answers(v6, 16, 1000), RATE);
-    v6[7]++; /* the last byte of a /64 */
+    v6[7]++; /* A different /64 in the same /56 shares the limit. */
     assert_int_equal(answers(v6, 16, 1000), 0);
     v6[6]++;
     assert_int_equal(answers(v6, 16, 1000), RATE);
 }
 
-/* Somebody asks in the name of every network that there is. */
+/* An attacker who spoofs a million source networks must not evict the state of a network that is being limited. */
 static void who_is_limited_stays_so_among_millions(void **state)
 {
     assert_int_equal(answers_v4(192, 0, 2, 1, 1000), RATE);
@@ -120,7 +120,7 @@ static void the_log_hears_of_the_beginning_and_of_the_end(void **state)
     now_ms += 1000;
     expect_told("-192.0.2.0/24 ");
     answers_v4(192, 0, 2, 1, 2 * RATE);
-    now_ms += 3600000; /* nobody looked for an hour */
+    now_ms += 3600000; /* The start of limiting is still logged if the next review is an hour late. */
     expect_told("+192.0.2.0/24 ");
     expect_told("-192.0.2.0/24 ");
 }

@@ -1,4 +1,4 @@
-/* The arena: alignment, growth, the limit, and reuse after a reset. */
+/* Tests the arena allocator: alignment, growth, the size limit, and reuse after a reset. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>

@@ -1,4 +1,4 @@
-/* Buffers and what is written into them: the sticky error, limits, JSON strings, UTF-8. */
+/* Tests growable buffers: the sticky error flag, size limits, JSON string escaping and UTF-8 validation. */
 #include "base/buf.h"
 
 #include <stdarg.h>
@@ -66,7 +66,7 @@ static void test_limit_is_exact_and_sticky(void **state)
     assert_true(b.failed);
     assert_int_equal(b.len, 8);
     buf_consume(&b, 8);
-    buf_putc(&b, 'x'); /* there would be room, but the text has a hole already */
+    buf_putc(&b, 'x'); /* Ignored despite the free space, because an earlier write failed. */
     assert_int_equal(b.len, 0);
     buf_reset(&b);
     buf_printf(&b, "%08d", 7);
@@ -118,7 +118,7 @@ static void test_json_strings(void **state)
     JSON_IS("\xed\xa0\x80", "\"\xef\xbf\xbd\xef\xbf\xbd\xef\xbf\xbd\"");
 }
 
-/* Every two-byte beginning, against the ranges of RFC 3629 written out as arithmetic. */
+/* Compares utf8_char_len() with an independent RFC 3629 decoder for every combination of the first two bytes. */
 static void test_utf8_agrees_with_decoding(void **state)
 {
     static const uint32_t least[] = {0, 0, 0x80, 0x800, 0x10000};

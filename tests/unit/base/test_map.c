@@ -1,4 +1,4 @@
-/* The containers and the hash below them. */
+/* Tests the hash map, the hash function, the linked list and the random number generator. */
 #include "base/map.h"
 
 #include <stdarg.h>
@@ -31,7 +31,7 @@ static struct item *find(const struct map *m, unsigned key, uint64_t hash)
     return found;
 }
 
-/* Hashes with few distinct values: equal hashes, and equal buckets with other hashes, both occur all the time. */
+/* A hash with few distinct values, so that both full hash collisions and bucket collisions are frequent. */
 static uint64_t poor_hash(unsigned key)
 {
     return (uint64_t)(key % 7) << 40 | key % 5;
@@ -90,14 +90,14 @@ static void test_map_grows(void **state)
         size_t before = m.n_buckets;
         items[i].key = i;
         map_insert(&m, &items[i].node, good_hash(i));
-        assert_true(m.n_buckets - before <= 1); /* no insert moves more than a chain */
+        assert_true(m.n_buckets - before <= 1); /* Growth is incremental: one bucket per insert at most. */
         if (i % 1000 == 0)
             assert_ptr_equal(find(&m, i / 2, good_hash(i / 2)), &items[i / 2]);
     }
     assert_int_equal(m.n_buckets, N);
     for (unsigned i = 0; i < N; i++)
         assert_ptr_equal(find(&m, i, good_hash(i)), &items[i]);
-    size_t n = 0; /* everything may be removed on the way if the successor is fetched first */
+    size_t n = 0; /* Removing nodes during iteration is safe if the next node is fetched first. */
     for (struct map_node *at = map_each(&m, NULL), *next; at != NULL; at = next, n++) {
         next = map_each(&m, at);
         map_remove(&m, at);
@@ -127,7 +127,7 @@ static void test_hash_depends_on_every_byte_length_and_key(void **state)
     }
 }
 
-/* Zeros at the end are content: the padding of the last block must not be confused with them. */
+/* Trailing zero bytes must affect the hash and not be confused with the padding of the last block. */
 static void test_hash_of_trailing_zeros(void **state)
 {
     static const uint8_t zeros[40];
@@ -136,7 +136,7 @@ static void test_hash_of_trailing_zeros(void **state)
             assert_true(hash_bytes(zeros, a, 9) != hash_bytes(zeros, b, 9));
 }
 
-/* 2^16 near-equal names over 2^16 buckets: about 1/e of the buckets stay empty if the low bits are good. */
+/* Hashes 2^16 similar names into 2^16 buckets. If the low bits are uniform, about 1/e of the buckets stay empty. */
 static void test_hash_spreads_similar_names(void **state)
 {
     enum { N = 1 << 16 };

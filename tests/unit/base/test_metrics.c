@@ -1,4 +1,4 @@
-/* One table with every kind of row, rendered in every format. */
+/* Renders a table that contains every kind of metric as INFO output, Prometheus text and man page source. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>

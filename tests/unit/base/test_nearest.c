@@ -1,4 +1,4 @@
-/* The nearest word: distances by hand, and what is offered to somebody who mistyped. */
+/* Tests edit distances and the "did you mean" suggestions for mistyped words. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -24,7 +24,7 @@ static void distances_count_edits(void **state)
 
 static void swapped_neighbours_are_one_edit(void **state)
 {
-    assert_int_equal(nearest_distance("tll", "ttl"), 1); /* a change, not a swap */
+    assert_int_equal(nearest_distance("tll", "ttl"), 1); /* A substitution, not a transposition. */
     assert_int_equal(nearest_distance("litsen", "listen"), 1);
     assert_int_equal(nearest_distance("ilsten", "listen"), 1);
     assert_int_equal(nearest_distance("ab", "ba"), 1);

@@ -1,6 +1,6 @@
-/* Grace periods: what is retired is freed when, and only when, no reader can hold it; and how much may wait for a
- * reader that stands still. Readers here go on- and offline by hand, on one thread; test_publish_threads has real
- * ones. */
+/* Tests RCU grace periods: a retired object is freed exactly when no reader can still reference it, and a stalled
+ * reader pins only a bounded amount of memory. Readers are simulated on one thread; tests/unit/publish/test_threads.c
+ * uses real threads. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stdio.h>
@@ -13,7 +13,7 @@
 #include "tests/lib/c/heap.h"
 #include "tests/lib/c/scene.h"
 
-/* ── grace periods ── */
+/* ── Grace periods ── */
 
 #define N_READERS 3
 
@@ -50,7 +50,7 @@ static void retire_some(unsigned n)
     }
 }
 
-/* How many of what was retired are still there after a flush. */
+/* Runs reclamation and returns the number of retired objects that are still allocated. */
 static long left(void)
 {
     grace_flush(&grace, &batch);
@@ -89,8 +89,8 @@ static void test_every_reader_is_waited_for(void **state)
     assert_int_equal(left(), 0);
 }
 
-/* It cannot have found what was gone when it came: readers that are always busy do not add up to one that never
- * ends. */
+/* A reader that goes online after an object was retired cannot reference it. Overlapping busy readers therefore cannot
+ * extend a grace period forever. */
 static void test_a_reader_that_came_later_is_not_waited_for(void **state)
 {
     grace_online(&grace, &readers[0]);
@@ -102,7 +102,8 @@ static void test_a_reader_that_came_later_is_not_waited_for(void **state)
     assert_int_equal(left(), 0);
 }
 
-/* It may hold what is retired while another one is waited for. */
+/* Objects retired during a grace period need a new one, because a reader that went online in the meantime may reference
+ * them. */
 static void test_what_comes_meanwhile_waits_for_its_own(void **state)
 {
     grace_online(&grace, &readers[0]);
@@ -120,10 +121,10 @@ static void test_what_comes_meanwhile_waits_for_its_own(void **state)
     assert_int_equal(left(), 0);
 }
 
-/* ── a worker that stands still ── */
+/* ── Stalled worker ── */
 
 #define N_CHANGES  100000
-#define N_PERIOD   50 /* instances; a change of one is a change of an answer that names them all */
+#define N_PERIOD   50 /* Each change rebuilds the response that lists all of these instances. */
 #define MOST_BYTES (2 * PUBLISH_RETIRED_MAX + (1 << 20))
 
 static unsigned answers(struct scene *s, const char *name)
@@ -151,7 +152,8 @@ static void test_a_reader_that_stands_still(void **state)
                    .policy = {.ttl_s = 5, .max_answers = N_PERIOD + 1, .answer = ANSWER_ALL, .order = ORDER_ROTATE}});
     scene_add(&s, "web", &(struct scene_instance){.id = "stays", .address = "10.0.1.1"});
     assert_int_equal(scene_flush(&s), 0);
-    assert_int_equal(answers(&s, "web.service.local"), 1); /* what is asked for is built at each change */
+    /* Once a name has been queried, its response is rebuilt after every change. */
+    assert_int_equal(answers(&s, "web.service.local"), 1);
     answer_reader_online(answers_reader(s.answers, 1));
     unsigned n_published = 0, n_behind = 0;
     for (unsigned i = 0; i < N_CHANGES; i++) {
@@ -167,7 +169,7 @@ static void test_a_reader_that_stands_still(void **state)
     for (unsigned k = 0; k < N_PERIOD; k++)
         change(&s, k, k % 2 == 0);
     assert_int_equal(scene_flush(&s), ERR_UNAVAILABLE);
-    assert_true(answers(&s, "web.service.local") > 0); /* others are answered, from what there is */
+    assert_true(answers(&s, "web.service.local") > 0); /* Other workers keep answering from the last published data. */
     answer_reader_offline(answers_reader(s.answers, 1));
     assert_int_equal(scene_flush(&s), 0);
     assert_int_equal(publish_behind_since_ms(s.publisher), 0);

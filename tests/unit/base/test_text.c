@@ -1,4 +1,4 @@
-/* Durations, errors, the lease clock and log lines. */
+/* Tests duration parsing and formatting, error messages, clocks and log output. */
 #include <stdarg.h>
 #include <stddef.h>
 #include <setjmp.h>
@@ -119,9 +119,10 @@ static void test_lease_clock(void **state)
     lease_clock_init(&c, 5000);
     assert_int_equal(lease_clock_advance(&c, 5000), 5000);
     assert_int_equal(lease_clock_advance(&c, 5300), 5300);
-    assert_int_equal(lease_clock_advance(&c, 3605300), 6300); /* an hour asleep counts as one step */
+    /* A one-hour suspension advances the lease clock by only one second. */
+    assert_int_equal(lease_clock_advance(&c, 3605300), 6300);
     assert_int_equal(lease_clock_advance(&c, 3605400), 6400);
-    assert_int_equal(lease_clock_advance(&c, 3605000), 6400); /* never back */
+    assert_int_equal(lease_clock_advance(&c, 3605000), 6400); /* The clock never runs backwards. */
     assert_int_equal(lease_clock_advance(&c, 3605410), 6410);
 }
 
@@ -148,7 +149,7 @@ static void test_clocks_run(void **state)
     assert_true(clock_wall_us() > UINT64_C(1600000000) * 1000000);
 }
 
-/* What a log call writes to stderr. */
+/* Captures log output by redirecting stderr to a pipe. */
 struct capture {
     int saved_fd, read_fd;
     char text[5000];
@@ -166,7 +167,7 @@ static void capture_begin(struct capture *c)
     c->read_fd = fds[0];
 }
 
-/* The whole of it. */
+/* Restores stderr and returns the captured output unchanged. */
 static const char *capture_raw(struct capture *c)
 {
     assert_true(dup2(c->saved_fd, STDERR_FILENO) >= 0);
@@ -178,7 +179,7 @@ static const char *capture_raw(struct capture *c)
     return c->text;
 }
 
-/* Without the time that it must begin with. */
+/* Ends the capture, checks the leading timestamp, and returns the output that follows it. */
 static const char *capture_end(struct capture *c)
 {
     static const char shape[] = "time=dddd-dd-ddTdd:dd:dd.dddZ ";
@@ -243,7 +244,7 @@ static void test_log_to_the_journal(void **state)
     log_event(LOG_LEVEL_INFO, "y", NULL);
     assert_string_equal(capture_raw(&c), "<4>level=warn event=x\n<6>level=info event=y\n");
     capture_begin(&c);
-    log_open_stderr(); /* another stream than the one that is named */
+    log_open_stderr(); /* stderr no longer matches JOURNAL_STREAM, so the plain format is used. */
     log_event(LOG_LEVEL_INFO, "z", NULL);
     assert_string_equal(capture_end(&c), "level=info event=z\n");
     unsetenv("JOURNAL_STREAM");

@@ -1,4 +1,4 @@
-/* The timing wheel against the obvious model: an array of deadlines. */
+/* Tests the timing wheel against a simple model, an array of deadlines. */
 #include "base/wheel.h"
 
 #include <stdarg.h>
@@ -46,7 +46,7 @@ static void arm(struct model *m, size_t i, uint64_t deadline_ms)
     m->armed[i] = true;
 }
 
-/* Time goes to `now_ms`: all that is due by a tick must fire, nothing that is not due may. */
+/* Advances the time to `now_ms`. Every timer that is at least one tick overdue must fire, and none may fire early. */
 static void advance(struct model *m, uint64_t now_ms)
 {
     struct wheel_entry *e;
@@ -79,7 +79,7 @@ static void advance(struct model *m, uint64_t now_ms)
     assert_true(next_ms < first_ms + WHEEL_TICK_MS);
 }
 
-/* Spans from within a tick to beyond the fourth level. */
+/* Returns a random delay in milliseconds, ranging from less than one tick to beyond the wheel's fourth level. */
 static uint64_t random_span(struct rng *r)
 {
     static const uint64_t spans[] = {2, 20, 300, 3000, 70000, 20000000, UINT64_C(5000000000), 2 * YEAR_MS};
@@ -102,7 +102,7 @@ static void random_run(uint64_t seed, uint64_t start_ms)
             arm(&m, i, m.now_ms + random_span(&r));
             break;
         case 4:
-            arm(&m, i, m.now_ms - rng_below(&r, 50)); /* in the past */
+            arm(&m, i, m.now_ms - rng_below(&r, 50)); /* A deadline in the past. */
             break;
         case 5:
             wheel_disarm(&m.wheel, &m.entries[i]);
@@ -120,7 +120,8 @@ static void test_agrees_with_the_model(void **state)
 {
     for (uint64_t seed = 1; seed <= 20; seed++)
         random_run(seed, 1000 + seed * 977);
-    random_run(99, (UINT64_C(1) << 32) * WHEEL_TICK_MS - 5000); /* across the far boundary */
+    /* Start just before the top level of the wheel wraps around. */
+    random_run(99, (UINT64_C(1) << 32) * WHEEL_TICK_MS - 5000);
 }
 
 static void test_a_sleeper_wakes_in_time(void **state)
@@ -160,7 +161,7 @@ static void test_time_does_not_go_back(void **state)
     wheel_entry_init(&e);
     assert_null(wheel_pop(&w, 5000));
     wheel_arm(&w, &e, 4000);
-    assert_ptr_equal(wheel_pop(&w, 2000), &e); /* due since 4000, and it is 5000 whatever the caller says */
+    assert_ptr_equal(wheel_pop(&w, 2000), &e); /* The wheel's time stays at 5000, so the timer is due. */
 }
 
 static void test_disarm_of_a_due_entry(void **state)
@@ -205,7 +206,8 @@ static bool is_any_used(const struct wheel *w)
     return any != 0;
 }
 
-/* The bits of disarmed entries do not pile up: every turn would look behind all of them. */
+/* Occupancy bits left by disarmed timers must be cleared as time passes their slots. Otherwise each search for the next
+ * deadline would have to inspect all of those slots. */
 static void test_passed_slots_are_forgotten(void **state)
 {
     struct wheel w;
@@ -222,7 +224,8 @@ static void test_passed_slots_are_forgotten(void **state)
     wheel_init(&w, 0);
     wheel_arm(&w, &e, 200 * WHEEL_TICK_MS);
     wheel_disarm(&w, &e);
-    assert_null(wheel_pop(&w, (WHEEL_SLOTS + 10) * WHEEL_TICK_MS)); /* the next turn: 200 is ahead again */
+    /* Advance into the wheel's next revolution, where slot 200 is in the future again. */
+    assert_null(wheel_pop(&w, (WHEEL_SLOTS + 10) * WHEEL_TICK_MS));
     assert_false(is_any_used(&w));
 }
 
@@ -246,24 +249,26 @@ static void test_a_million_entries(void **state)
     struct rng r = {.state = 3};
     struct wheel_entry *entries = calloc(N, sizeof(*entries));
     assert_non_null(entries);
-    clock_t began = clock(); /* CPU time: others may have the machine */
+    clock_t began = clock(); /* Measure CPU time, because the machine may be busy. */
     wheel_init(&w, 0);
     for (size_t i = 0; i < N; i++) {
         wheel_entry_init(&entries[i]);
         wheel_arm(&w, &entries[i], rng_below(&r, 30000));
     }
-    for (size_t i = 0; i < N; i++) /* everybody renews */
+    for (size_t i = 0; i < N; i++) /* Reschedule every timer, as lease renewals do. */
         wheel_arm(&w, &entries[i], 30000 + rng_below(&r, 30000));
     size_t fired = 0;
     for (uint64_t now_ms = 0; now_ms < 60000 + WHEEL_TICK_MS; now_ms += 10)
         while (wheel_pop(&w, now_ms) != NULL)
             fired++;
     assert_int_equal(fired, N);
-    assert_true(clock() - began < 5 * CLOCKS_PER_SEC); /* some 150 ms where it was written: quadratic would show */
+    /* Typically takes about 150 ms. The generous limit only catches quadratic behavior. */
+    assert_true(clock() - began < 5 * CLOCKS_PER_SEC);
     free(entries);
 }
 
-/* All in one slot of level 1: no pop may work for all of them. */
+/* All timers share one level 1 slot. They must cascade to level 0 in batches, so that no single wheel_pop() call moves
+ * them all. */
 static void test_a_crowded_slot_is_spread_in_batches(void **state)
 {
     enum { N = 20000, AT = 3000, BATCH = 2048 };
@@ -278,11 +283,11 @@ static void test_a_crowded_slot_is_spread_in_batches(void **state)
     size_t pauses = 0;
     for (uint64_t next_ms; (next_ms = wheel_next_ms(&w)) < AT && pauses < N; pauses += next_ms == 0) {
         now_ms = next_ms > now_ms ? next_ms : now_ms;
-        assert_null(wheel_pop(&w, now_ms)); /* nothing is due yet */
+        assert_null(wheel_pop(&w, now_ms)); /* No timer is due yet. */
     }
     assert_in_range(pauses, N / BATCH - 1, N / BATCH + 1);
 
-    /* What is armed, moved and disarmed meanwhile is as ever. */
+    /* Arming, rescheduling and disarming work normally while a cascade is in progress. */
     wheel_init(&w, 0);
     for (size_t i = 0; i < N; i++) {
         wheel_entry_init(&entries[i]);
@@ -290,8 +295,8 @@ static void test_a_crowded_slot_is_spread_in_batches(void **state)
     }
     assert_null(wheel_pop(&w, AT));
     assert_int_equal(wheel_next_ms(&w), 0);
-    wheel_disarm(&w, &entries[N - 1]); /* still to be moved */
-    wheel_disarm(&w, &entries[0]);     /* moved already */
+    wheel_disarm(&w, &entries[N - 1]); /* This entry has not cascaded yet. */
+    wheel_disarm(&w, &entries[0]);     /* This entry has already cascaded. */
     wheel_arm(&w, &entries[N - 2], AT + 100000);
     wheel_arm(&w, &entries[0], 1);
     size_t fired = 0;

@@ -1,4 +1,4 @@
-/* The lists of INFO cluster: read, shown, and what they make somebody worry about. */
+/* Tests parsing and displaying the node and etcd member lists of INFO cluster, and the warnings derived from them. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -49,9 +49,10 @@ static void nodes_stand_by_name(void **state)
 
 static void what_is_wrong_is_said(void **state)
 {
-    static const char info[] = "etcd_quota:1000\r\ncompact_seconds:0\r\nmembers:4\r\n" /* in any order */
-        MEMBER("1", "db_bytes=699,no_space=0,failing=") MEMBER("2", "db_bytes=700,no_space=0,failing=")
-            MEMBER("3", "db_bytes=999,no_space=1,failing=")
+    /* Field order does not matter. */
+    static const char info[] =
+        "etcd_quota:1000\r\ncompact_seconds:0\r\nmembers:4\r\n" MEMBER("1", "db_bytes=699,no_space=0,failing=")
+            MEMBER("2", "db_bytes=700,no_space=0,failing=") MEMBER("3", "db_bytes=999,no_space=1,failing=")
                 MEMBER("4", "db_bytes=0,no_space=0,failing=tried twice, no answer");
     const char *text = show(info, as_json);
     assert_null(strstr(text, "etcd 10.0.0.1:2379 "));

@@ -1,4 +1,4 @@
-/* The manual and the completion know every verb and every option of the table. */
+/* Checks that the man page and the shell completion cover every command and option in the command table. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -45,7 +45,7 @@ static void the_manual_has_every_verb_and_option(void **state)
     buf_fini(&man);
 }
 
-/* The options of a verb as the completion offers them: the line of its case. */
+/* Every command that takes options must have its own `case` branch in the completion script. */
 static void the_completion_offers_every_verb_and_option(void **state)
 {
     struct buf text;

@@ -1,4 +1,4 @@
-/* Replies: every form, cut at every place, and what is no reply at all. */
+/* Tests the RESP reply parser with every reply type, input split or truncated at every offset, and malformed input. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -11,7 +11,7 @@
 
 #include "cli/reply.h"
 
-/* A stream that arrives in pieces of `step` bytes, then ends. */
+/* An input stream that delivers at most `step` bytes per read, followed by end of file. */
 struct stream {
     const char *at, *end;
     size_t step;
@@ -129,7 +129,8 @@ static void what_is_too_large_is_refused_before_it_is_there(void **state)
     assert_refused("$9999999999\r\n", ERR_LIMIT);
     assert_refused("*9999999999\r\n", ERR_LIMIT);
     assert_refused("%4000000\r\n", ERR_LIMIT);
-    assert_refused("*4000000\r\n:1\r\n", ERR_IO); /* no memory for what has not arrived */
+    /* Memory is allocated as items arrive, not for the announced count. */
+    assert_refused("*4000000\r\n:1\r\n", ERR_IO);
     assert_refused("*1\r\n*1\r\n*1\r\n*1\r\n*1\r\n*1\r\n*1\r\n*1\r\n*1\r\n:1\r\n", ERR_LIMIT);
     char *line = malloc(100002);
     assert_non_null(line);
@@ -153,7 +154,7 @@ static void fields_that_are_missing_have_a_fallback(void **state)
     reply_fini(&r);
 }
 
-/* The head of `text`, then the items that follow it. */
+/* reply_read_head() reads only a list's header, so that the caller can read the items one at a time. */
 static void a_long_list_is_read_item_by_item(void **state)
 {
     static const char text[] = "*2\r\n:1\r\n*1\r\n+x\r\n*-1\r\n-NOAUTH no\r\n*x\r\n";

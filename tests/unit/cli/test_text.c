@@ -1,4 +1,4 @@
-/* What people and scripts see: columns, colours, JSON; and what they type: options and words. */
+/* Tests the client's output (tables, colors and JSON) and its command-line parsing. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -13,7 +13,7 @@
 #include "cli/registration.h"
 #include "cli/screen.h"
 
-/* ── the screen ── */
+/* ── Terminal output ── */
 
 static void assert_table(size_t n_columns, bool has_color, const char *const *cells, const char *wanted)
 {
@@ -74,7 +74,7 @@ static void each_address_has_its_port(void **state)
     assert_endpoint("", ":80");
 }
 
-/* ── JSON ── */
+/* ── JSON output ── */
 
 struct text {
     const char *at;
@@ -119,7 +119,7 @@ static void fields_become_an_object(void **state)
     assert_json("*2\r\n+new\r\n*1\r\n*2\r\n+a\r\n:1\r\n", "{\"new\":[[\"a\",1]]}");
 }
 
-/* ── options and words ── */
+/* ── Command-line parsing ── */
 
 enum { KEY_KEEP = 1, KEY_ID };
 
@@ -129,7 +129,8 @@ static const struct arg_row rows[] = {
     {0, 0, NULL, NULL, NULL},
 };
 
-/* Reads them all; writes "k", "i=VALUE" for each option, then ":" and the words. */
+/* Parses `line` and compares a summary with `expected`. The summary has "k" or "i=VALUE" for each option, then ":" and
+ * the positional arguments. */
 static void assert_args(const char *const *line, bool stops_at_word, const char *wanted)
 {
     char copies[16][32], *argv[16], got[256] = "";

@@ -1,5 +1,5 @@
-/* A turn is what a loop would make of it: begin, all news, and again when the store asks for it or its time has come.
- */
+/* Simulates the node's event loop. Each iteration calls cluster_begin() and drains the store's updates. The next
+ * iteration runs when the store requests a wakeup or reaches its next deadline. */
 #include "tests/unit/cluster/cluster_host.h"
 
 #include <inttypes.h>
@@ -25,7 +25,7 @@ void bench_init(struct bench *b, uint64_t seed)
 
 void bench_fini(struct bench *b)
 {
-    bench_run(b, 60000); /* for requests on their way */
+    bench_run(b, 60000); /* Let in-flight requests complete. */
     etcd_model_free(b->etcd);
     vtime_fini(&b->time);
 }
@@ -55,7 +55,7 @@ static void PRINTF_LIKE(2, 3) tell(struct host *h, const char *fmt, ...)
     buf_printf(&h->story, "%s%s", h->story.len > 0 ? ", " : "", text);
 }
 
-/* ── what it knows ── */
+/* ── Instance tracking ── */
 
 struct known *host_find(struct host *h, const char *service, const char *id)
 {
@@ -84,10 +84,10 @@ static void know(struct host *h, const char *name, uint64_t revision, struct own
     k->desc = desc != NULL ? description_ref(desc) : NULL;
     description_unref(old);
     if (desc == NULL && revision == 0)
-        *k = h->known[--h->n_known]; /* it is gone */
+        *k = h->known[--h->n_known]; /* The instance was deleted; stop tracking it. */
 }
 
-/* ── writing ── */
+/* ── Submitting operations ── */
 
 static struct description *describe(const char *id, const char *address)
 {
@@ -138,7 +138,7 @@ uint64_t host_ask(struct host *h, enum store_op_kind kind, const char *service, 
                   &(struct store_op){.kind = kind, .service = service, .id = id, .owner = k != NULL ? k->owner : NULL});
 }
 
-/* ── what it is told ── */
+/* ── Handling store updates ── */
 
 static void copied(struct host *h, const struct store_news *news)
 {
@@ -227,7 +227,7 @@ static void on_log(void *arg, int level, const char *event, const char *what, co
         fprintf(stderr, "%9.3f %s %s %s: %s\n", (double)h->bench->time.now_us / 1e6, h->name, event, what, why);
 }
 
-/* ── values beside the registry ── */
+/* ── Key-value state ── */
 
 static int on_kept(void *arg, const char *key, const void *value, size_t len)
 {
@@ -276,7 +276,7 @@ const char *host_kept(const struct host *h)
     return copy_text(&all);
 }
 
-/* ── other nodes ── */
+/* ── Simulated peers ── */
 
 struct question {
     struct vtimer timer;
@@ -304,7 +304,7 @@ static void ask(struct peers *p, const struct peer_address *to, const struct pee
     vtimer_arm(&q->timer, 500);
 }
 
-/* ── its life ── */
+/* ── Node lifecycle ── */
 
 void host_start(struct host *h, struct bench *b, const char *name)
 {
@@ -351,7 +351,7 @@ void host_end(struct host *h)
         description_unref(h->known[i].desc);
 }
 
-/* ── for tests ── */
+/* ── Test helpers ── */
 
 void host_join(struct host *h, struct bench *b, const char *name)
 {
@@ -392,5 +392,5 @@ void host_expect(struct host *h, const char *expected, int line)
     if (strcmp(story, expected) == 0)
         return;
     fprintf(stderr, "line %d: %s was told\n  %s\nand should have been\n  %s\n", line, h->name, story, expected);
-    exit(1); /* what runs on virtual time cannot be left in the middle */
+    exit(1); /* Later tests cannot run after a simulation is abandoned midway. */
 }

@@ -1,10 +1,10 @@
-/* One node's store without a registry, on virtual time: what it is told becomes lines of text, and a note of the
- * revision of each instance, from which the next write of it takes its base.
+/* Runs one node's cluster store on virtual time, without a registry. The store's updates are recorded as a text trace.
+ * The host also tracks each instance's revision and uses it as the base revision of the next write.
  *
- *     host_start(&a, &bench, "a");
+ *     host_start(&a, &fixture, "a");
  *     host_put(&a, "web", "x", "10.0.0.1");
- *     bench_run(&bench, 100);                             // milliseconds
- *     host_story(&a)                                      // "paused, resumed, done web/x" */
+ *     cluster_fixture_run(&fixture, 100);                 // milliseconds
+ *     host_trace(&a)                                      // "paused, resumed, done web/x" */
 #ifndef TESTS_UNIT_CLUSTER_CLUSTER_HOST_H
 #define TESTS_UNIT_CLUSTER_CLUSTER_HOST_H
 
@@ -13,7 +13,7 @@
 #include "tests/lib/fakes/etcd_model.h"
 #include "tests/unit/cluster/etcd_border.h"
 
-#define HOST_KNOWN 1200 /* instances, at most */
+#define HOST_KNOWN 1200 /* Maximum number of instances that a host tracks. */
 
 struct bench {
     struct vtime time;
@@ -21,32 +21,32 @@ struct bench {
 };
 
 struct known {
-    char name[32]; /* "web/x" */
+    char name[32]; /* "SERVICE/ID", for example "web/x". */
     uint64_t revision;
     struct owner *owner;
     struct description *desc;
 };
 
 struct host {
-    struct peers peers; /* first */
+    struct peers peers; /* Must be first: callbacks cast it to the host. */
     struct bench *bench;
     const char *name;
     struct vhost vhost;
     struct vtimer turn;
     struct etcd *etcd;
-    struct etcd_border border; /* heap failures (tests/lib/c/heap.h) hit the node alone */
+    struct etcd_border border; /* Confines injected allocation failures (tests/lib/c/heap.h) to the node. */
     struct cluster *cluster;
     uint64_t tickets, n_done, n_copied, n_undecided;
-    uint64_t n_logged;    /* lines */
-    char asked[1200][32]; /* name by ticket, to note what is done */
+    uint64_t n_logged;    /* Number of log lines written. */
+    char asked[1200][32]; /* Instance name of each submitted operation, indexed by ticket. */
     struct known known[HOST_KNOWN];
     size_t n_known;
     struct buf story;
-    bool is_quiet;      /* single instances are no part of it */
-    bool takes_orphans; /* puts what it is told is orphaned */
-    struct kept told;   /* values beside the registry, as it heard of them */
-    int peer_code;      /* what other nodes answer it */
-    uint64_t boot_ms;   /* added to the virtual time */
+    bool is_quiet;      /* Omit per-instance updates from the trace. */
+    bool takes_orphans; /* Take over each instance that the store reports as orphaned. */
+    struct kept told;   /* Key-value pairs received through the store's callback. */
+    int peer_code;      /* Result code that simulated peers return to this node. */
+    uint64_t boot_ms;   /* Offset from virtual time to the node's monotonic clock. */
 };
 
 void bench_init(struct bench *b, uint64_t seed);
@@ -54,24 +54,27 @@ void bench_fini(struct bench *b);
 void bench_run(struct bench *b, uint64_t ms);
 
 void host_start(struct host *h, struct bench *b, const char *name);
-void host_end(struct host *h);          /* killed */
-const char *host_story(struct host *h); /* what it was told since the last call */
-/* Each gives the ticket; 0: the node had no memory for it. */
+void host_end(struct host *h);          /* Frees the node without leaving the cluster, as in a crash. */
+const char *host_story(struct host *h); /* Returns the updates recorded since the last call. */
+/* Each function submits a store operation and returns its ticket, or 0 if the node ran out of memory. */
 uint64_t host_put(struct host *h, const char *service, const char *id, const char *address);
 uint64_t host_delete(struct host *h, const char *service, const char *id, uint64_t hold_ms);
 uint64_t host_ask(struct host *h, enum store_op_kind kind, const char *service, const char *id);
-/* As store_vtable.keep; the value is text. */
+/* Writes a key-value pair with a string value to the store. Returns 0 or the store's error code. */
 int host_keep(struct host *h, const char *key, const char *value);
-/* "KEY=VALUE ..." as it was told, and as the store has them. */
+/* Return "KEY=VALUE ..." in a static buffer, listing the pairs received by callback or those currently in the store. */
 const char *host_told(const struct host *h);
 const char *host_kept(const struct host *h);
-struct known *host_find(struct host *h, const char *service, const char *id); /* NULL: it knows none */
+/* Returns the tracked instance, or NULL if the host does not know it. */
+struct known *host_find(struct host *h, const char *service, const char *id);
 
-/* For tests. */
-void host_join(struct host *h, struct bench *b, const char *name); /* started, and ready */
-void host_put_many(struct host *h, const char *id, unsigned n);    /* web/ID0 and so on */
+/* Convenience helpers for tests. */
+/* Starts a node, runs until it is ready, and clears its trace. */
+void host_join(struct host *h, struct bench *b, const char *name);
+/* Writes `n` instances of service "web", named `id` followed by 0, 1, and so on. */
+void host_put_many(struct host *h, const char *id, unsigned n);
 struct cluster_status host_status(const struct host *h);
-size_t host_owned(const struct host *h, const char *node); /* instances of that node, as `h` sees it */
+size_t host_owned(const struct host *h, const char *node); /* Counts the instances that `node` owns, as seen by `h`. */
 void host_expect(struct host *h, const char *expected, int line);
 #define assert_story(host, expected) host_expect(host, expected, __LINE__)
 

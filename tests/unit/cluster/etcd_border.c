@@ -1,4 +1,4 @@
-/* Each call goes on with a `done` of our own, which lets the node's own one run with failures. */
+/* Forwards each etcd call with a wrapper callback, which enables allocation failures while the node's callback runs. */
 #include "tests/unit/cluster/etcd_border.h"
 
 #include <stdlib.h>
@@ -17,7 +17,7 @@ struct call {
     void *arg;
 };
 
-/* The call is over: its `done` may run out of memory. */
+/* Frees a completed call and returns a copy of it. Enables allocation failures for the node's callback. */
 static struct call take(void *arg)
 {
     struct call c = *(struct call *)arg;
@@ -138,7 +138,7 @@ static void status(struct etcd *e, size_t endpoint, uint32_t timeout_ms, etcd_st
     heap_resume();
 }
 
-/* ── watches: each watcher is one of the model's, whose handler is in front of the node's ── */
+/* ── Watches: each wraps a watcher of the simulated etcd and relays its events to the node ── */
 
 struct etcd_watcher {
     struct etcd_watch_handler handler;

@@ -1,13 +1,13 @@
-/* Stands between a node and an etcd model, so that only the node can run out of memory: heap failures
- * (tests/lib/c/heap.h) are suspended except while the node's callbacks run. Whoever calls the node does the same around
- * its calls. */
+/* A wrapper between a node and the simulated etcd that confines injected allocation failures (tests/lib/c/heap.h) to
+ * the node. Injection is suspended inside the simulated etcd and resumed while the node's callbacks run. Code that
+ * calls the node directly must likewise resume injection for the duration of the call. */
 #ifndef TESTS_UNIT_CLUSTER_ETCD_BORDER_H
 #define TESTS_UNIT_CLUSTER_ETCD_BORDER_H
 
 #include "etcd/etcd.h"
 
 struct etcd_border {
-    struct etcd etcd; /* first: the node is given this */
+    struct etcd etcd; /* The interface passed to the node. Must be the first member. */
     struct etcd *real;
 };
 

@@ -1,5 +1,5 @@
-/* What the stores of a cluster do when owners go and when etcd has bad days: each alone, against an etcd on virtual
- * time. All together is the business of tests/sim. */
+/* Tests the cluster store under node and etcd failures, one fault at a time, against a simulated etcd on virtual time.
+ * tests/sim covers combinations of faults. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -28,7 +28,7 @@ static int teardown(void **state)
     return 0;
 }
 
-/* ── owners that go ── */
+/* ── Node failures and shutdowns ── */
 
 static void test_orphans_are_shared(void **state)
 {
@@ -40,7 +40,7 @@ static void test_orphans_are_shared(void **state)
     host_put_many(&c, "x", 1000);
     bench_run(&bench, 1000);
     host_end(&c);
-    bench_run(&bench, 9000); /* its session, and a second */
+    bench_run(&bench, 9000); /* Wait for c's etcd session to expire and for the takeover. */
     assert_int_equal(host_owned(&a, "c"), 0);
     assert_int_equal(host_owned(&a, "a") + host_owned(&a, "b"), 1000);
     assert_in_range(host_owned(&a, "a"), 400, 600);
@@ -49,7 +49,8 @@ static void test_orphans_are_shared(void **state)
     host_end(&b);
 }
 
-/* To try all of them each second would keep etcd busy with refusals. */
+/* While etcd is full, adoption backs off. Retrying every orphaned instance each second would flood etcd with failing
+ * writes. */
 static void test_orphans_wait_for_space(void **state)
 {
     (void)state;
@@ -93,7 +94,8 @@ static void test_who_leaves_is_followed_at_once(void **state)
     host_end(&b);
 }
 
-/* What it has told, for example, or the next one tells it again. */
+/* A leaving node flushes its key-value writes first. Otherwise the next leader could, for example, resend a
+ * notification that was already delivered. */
 static void test_who_leaves_keeps_its_values_first(void **state)
 {
     bool has_left = false;
@@ -121,7 +123,7 @@ static void test_later_process_of_a_name_wins(void **state)
     assert_story(&b, "paused, web/x of its own, resumed");
     assert_true(cluster_is_superseded(a.cluster));
     assert_false(cluster_is_superseded(b.cluster));
-    host_delete(&a, "web", "x", 0); /* it knows nothing yet of that */
+    host_delete(&a, "web", "x", 0); /* A write from the superseded process must fail. */
     bench_run(&bench, 6000);
     assert_story(&a, "paused, failed web/x");
     assert_story(&b, "");
@@ -129,7 +131,7 @@ static void test_later_process_of_a_name_wins(void **state)
     host_end(&b);
 }
 
-/* ── etcd's bad days ── */
+/* ── etcd failures ── */
 
 static void test_lost_answers_do_nothing_twice(void **state)
 {
@@ -151,7 +153,7 @@ static void test_lost_answers_do_nothing_twice(void **state)
     host_end(&b);
 }
 
-/* Each value is there in the end, and none that was set before it comes back, however late a transaction arrives. */
+/* Each key ends up with its last value. A delayed transaction never restores an older one. */
 static void test_values_in_bad_days(void **state)
 {
     (void)state;
@@ -173,7 +175,7 @@ static void test_values_in_bad_days(void **state)
     host_end(&b);
 }
 
-/* What a leader has not written yet when another one takes its place is not written any more. */
+/* A leader's pending writes to leader-only keys are discarded once another node becomes leader. */
 static void test_values_of_a_former_leader(void **state)
 {
     (void)state;
@@ -196,8 +198,9 @@ static void test_values_of_a_former_leader(void **state)
     host_end(&b);
 }
 
-/* While a new instance is on its way somebody else makes it and takes it away. What the registry decides anew must not
- * be on its way beside the first: one of the two would bring back what was deregistered after the other. */
+/* While node a's write of a new instance is delayed, node b creates and deletes the same instance. Node a's retry must
+ * not be in flight together with its first attempt, or the later of the two could resurrect the instance after a
+ * deregistration. */
 static void test_a_request_is_done_once(void **state)
 {
     (void)state;
@@ -224,7 +227,8 @@ static void test_a_request_is_done_once(void **state)
     host_end(&b);
 }
 
-/* Nobody waits for it, and the node goes on with what needs no write. */
+/* A write to a full etcd completes without waiting for a timeout, and the node continues all work that needs no
+ * write. */
 static void test_a_full_etcd_is_told_at_once(void **state)
 {
     (void)state;
@@ -242,7 +246,8 @@ static void test_a_full_etcd_is_told_at_once(void **state)
     host_end(&a);
 }
 
-/* It takes no writes, and answers all else: one line when that begins, one when it ends. */
+/* A full etcd rejects writes but serves other requests. The node logs one line when this starts and one when it
+ * ends. */
 static void test_a_full_etcd_is_logged_once(void **state)
 {
     (void)state;
@@ -256,13 +261,13 @@ static void test_a_full_etcd_is_logged_once(void **state)
     assert_int_equal(a.n_logged, 1);
     assert_string_equal(host_status(&a).failing, "database space exceeded");
     etcd_model_faults(bench.etcd)->is_full = false;
-    bench_run(&bench, 11000); /* nobody writes: its members say so */
+    bench_run(&bench, 11000); /* No write is needed: polling the members' status detects the recovery. */
     assert_int_equal(a.n_logged, 2);
     assert_string_equal(host_status(&a).failing, "");
     host_end(&a);
 }
 
-/* A client gives up after 5 s, and would never know why. */
+/* The outcome must be reported before the client's 5 s timeout, or the client would never see the reason. */
 static void test_who_asked_hears_in_time(void **state)
 {
     (void)state;
@@ -283,7 +288,8 @@ static void test_without_a_majority(void **state)
     (void)host_story(&a);
     etcd_model_set_majority(bench.etcd, false);
     host_delete(&a, "web", "x", 0);
-    host_start(&b, &bench, "b"); /* serves what any member has, and promises nothing */
+    /* Without quorum, a new node serves data from any etcd member but accepts no writes. */
+    host_start(&b, &bench, "b");
     bench_run(&bench, 11000);
     assert_true(cluster_is_ready(b.cluster) && cluster_is_stale(b.cluster) && cluster_is_stale(a.cluster));
     assert_story(&a, "paused, undecided web/x");
@@ -307,12 +313,15 @@ static void test_own_instances_wait_for_the_node_key(void **state)
     etcd_model_set_majority(bench.etcd, false);
     host_start(&a, &bench, "a");
     bench_run(&bench, 9000);
-    assert_story(&a, "paused, web/x of a"); /* a process of that name may still renew it */
+    /* The node does not claim the instance yet, because an older process with the same name may still be renewing
+     * it. */
+    assert_story(&a, "paused, web/x of a");
     *etcd_model_faults(bench.etcd) = (struct etcd_faults){.old_permille = 1000, .old_us = 9000000};
     etcd_model_set_majority(bench.etcd, true);
     bench_run(&bench, 3000);
     assert_story(&a, "web/x of its own, resumed");
-    assert_int_equal(host_find(&a, "web", "x")->revision, revision); /* nobody took an old member for an old etcd */
+    /* A stale read from a lagging member was not mistaken for an etcd restored from backup. */
+    assert_int_equal(host_find(&a, "web", "x")->revision, revision);
     host_end(&a);
 }
 
@@ -323,7 +332,7 @@ static void touched(void *arg, int code, const char *why, const struct etcd_txn_
     *(bool *)arg = code == 0;
 }
 
-/* Both in one transaction, as a node writes them that has many to write. */
+/* Rewrites both keys with their current values in one transaction, as a node does when it batches writes. */
 static void touch_by_hand(const char *const keys[2])
 {
     struct etcd *e = etcd_model_connect(bench.etcd, NULL);
@@ -344,8 +353,8 @@ static void touch_by_hand(const char *const keys[2])
     etcd_model_disconnect(e);
 }
 
-/* It is told again with the revision that it had. A smaller one is old news to the registry, which then would take it
- * for another node's for ever. */
+/* When a restarted node reclaims an instance, the update must carry the instance's previous revision. The registry
+ * would ignore a lower revision as outdated and treat the instance as another node's forever. */
 static void test_own_instances_keep_their_revision(void **state)
 {
     static const char *const keys[] = {"/t/instances/web/x", "/t/instances/web/y"};
@@ -361,10 +370,11 @@ static void test_own_instances_keep_their_revision(void **state)
     etcd_model_set_majority(bench.etcd, true);
     (void)host_story(&a);
     touch_by_hand(keys);
-    assert_story(&a, "web/x of a, web/y of a"); /* the node key is not written yet */
+    /* The instances are not reclaimed until the node has written its node key. */
+    assert_story(&a, "web/x of a, web/y of a");
     uint64_t revision = host_find(&a, "web", "y")->revision;
     assert_int_equal(revision, host_find(&a, "web", "x")->revision + 1);
-    assert_int_equal(revision % 128, 1); /* the second one of its transaction */
+    assert_int_equal(revision % 128, 1); /* The low 7 bits are the index within the transaction. */
     bench_run(&bench, 3000);
     assert_story(&a, "web/x of its own, web/y of its own, resumed");
     assert_int_equal(host_find(&a, "web", "y")->revision, revision);

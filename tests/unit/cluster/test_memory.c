@@ -1,5 +1,5 @@
-/* Two nodes run out of memory, at each allocation that either of them makes. What was acknowledged is there afterwards,
- * both know the same, and nothing leaks. */
+/* Injects a failure at every allocation made by two cluster nodes. Acknowledged writes must survive, both nodes must
+ * converge to the same state, and no memory may leak. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -12,9 +12,9 @@
 
 static struct bench bench;
 static struct host a, b;
-static bool is_kept; /* a value beside the registry */
+static bool is_kept; /* Whether the store accepted the key-value write. */
 
-/* Both know this instance and this owner, as of the same revision. */
+/* Asserts that both nodes have the instance, with the given owner and the same etcd revision. */
 static void check_known(const char *id, const char *owner)
 {
     const struct known *of_a = host_find(&a, "web", id), *of_b = host_find(&b, "web", id);
@@ -24,7 +24,7 @@ static void check_known(const char *id, const char *owner)
     assert_int_equal(of_a->revision / 128, of_b->revision / 128);
 }
 
-/* As a registry does what it must: again, until it is done. */
+/* Retries a write until it succeeds, as the registry does. */
 static void insist(struct host *h, const char *id)
 {
     for (unsigned i = 0; i < 20; i++) {
@@ -105,7 +105,7 @@ static void test_all_fail_for_a_while(void **state)
     (void)state;
     long before = heap_live();
     for (unsigned n = 0;; n += 3) {
-        run(heap_fail_from, n, 7000); /* sessions end meanwhile */
+        run(heap_fail_from, n, 7000); /* Long enough for the etcd sessions to expire. */
         bool has_failed = finish();
         assert_int_equal(heap_live(), before);
         if (!has_failed || n > 600)

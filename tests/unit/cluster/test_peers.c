@@ -1,5 +1,5 @@
-/* Questions to another node, which this test plays on a socket of its own: answers in any order, silence, and
- * strangers. */
+/* Tests requests to a peer node, which the test simulates on a local socket: out-of-order replies, timeouts and
+ * authentication failures. */
 #include "config.h" /* _GNU_SOURCE */
 
 #include <setjmp.h>
@@ -23,10 +23,10 @@
 #define ASKED_MAX  1000
 
 static struct ev_loop *loop;
-static struct loop_time now; /* moved by the tests alone; the loop's timers look at it when they fire */
+static struct loop_time now; /* Advanced only by the tests. Timer callbacks read it when they fire. */
 static struct peers *peers;
 
-/* The other node. */
+/* State of the simulated peer. */
 static int listener, far;
 static char address[32], said[65536];
 static size_t n_said;
@@ -86,10 +86,10 @@ static void ask(unsigned i, uint32_t timeout_ms)
     snprintf(id, sizeof(id), "i%u", i);
     peers->vtable->ask(peers, &(struct peer_address){.node = "b", .address = address, .token = THEIRS},
                        &(struct peer_question){.service = "web", .id = id}, timeout_ms, on_done, &ends[i]);
-    assert_false(ends[i].is_over); /* never from within */
+    assert_false(ends[i].is_over); /* The callback must not run synchronously. */
 }
 
-/* A turn of the loop, in which the other node takes what comes. */
+/* Runs one event loop iteration, then lets the simulated peer accept a connection and read pending data. */
 static void turn(void)
 {
     peers_flush(peers);
@@ -120,7 +120,7 @@ static void say(const char *text)
     assert_int_equal(send(far, text, strlen(text), 0), strlen(text));
 }
 
-/* The number that travelled with the question about i<i>. */
+/* Returns the request ID that was sent with the request for instance "i<i>". */
 static unsigned number_of(unsigned i)
 {
     char id[32];
@@ -178,7 +178,7 @@ static void silence_ends_all_and_is_remembered(void **state)
     ask(2, LONG_MS);
     wait_end(2);
     assert_int_equal(ends[2].code, ERR_UNAVAILABLE);
-    assert_int_equal(far, -1); /* not even tried */
+    assert_int_equal(far, -1); /* No connection is attempted during the backoff. */
     now.mono_ms += 1000;
     ask(3, LONG_MS);
     wait_said("i3");
@@ -197,7 +197,7 @@ static void one_that_is_late_ends_alone(void **state)
     now.mono_ms += TIMEOUT_MS;
     wait_end(0);
     assert_int_equal(ends[0].code, ERR_UNAVAILABLE);
-    ask(2, LONG_MS); /* has the place of the first one, and another number */
+    ask(2, LONG_MS); /* Reuses the slot of the timed-out request, with a new request ID. */
     assert_int_not_equal(number_of(2), late);
     answer(late, ":30");
     answer(number_of(2), ":7");
@@ -217,7 +217,7 @@ static void numbers_that_were_not_asked_are_ignored(void **state)
     answer(number, ":9");
     wait_end(0);
     assert_int_equal(ends[0].lease_ms, 9000);
-    answer(number, ":9"); /* twice */
+    answer(number, ":9"); /* A duplicate reply is ignored. */
     ask(1, LONG_MS);
     answer(number_of(1), ":8");
     wait_end(1);

@@ -1,5 +1,5 @@
-/* The values of instances: what is written is what people read in etcd, and is read as the same; what anybody else may
- * have put there is refused by its own words. */
+/* Tests the encoding of instances as etcd values. Values are human-readable and survive a round trip, and invalid
+ * values written by other programs are rejected with a specific error message. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>

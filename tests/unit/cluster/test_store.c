@@ -1,5 +1,5 @@
-/* One node's store, and two of them, against an etcd on virtual time: what each is told, as text. What can go wrong is
- * in test_faults.c; whole clusters on bad days are the business of tests/sim. */
+/* Tests the cluster store with one or two nodes against a simulated etcd on virtual time, by comparing traces of store
+ * updates. test_faults.c covers single failures, and tests/sim covers whole clusters under combined failures. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -28,7 +28,7 @@ static int teardown(void **state)
     return 0;
 }
 
-/* ── good days ── */
+/* ── Normal operation ── */
 
 static void test_begins_paused(void **state)
 {
@@ -67,7 +67,8 @@ static void test_first_wins(void **state)
     bench_run(&bench, 100);
     const char *winner = host_find(&a, "web", "x")->owner == NULL ? "a" : "b";
     assert_story(&a, *winner == 'a' ? "done web/x" : "web/x of b");
-    assert_story(&b, *winner == 'b' ? "done web/x" : "web/x of a"); /* and no other news of its own */
+    /* The loser sees only the winner's write and gets no separate update for its own. */
+    assert_story(&b, *winner == 'b' ? "done web/x" : "web/x of a");
     host_end(&a);
     host_end(&b);
 }
@@ -83,7 +84,8 @@ static void test_writes_are_gathered(void **state)
     host_end(&a);
 }
 
-/* Three reads each freshness, three renewals each session, now and then a look at the members; and a call a write. */
+/* An idle node makes three reads per max_staleness interval, three keepalives per session TTL and occasional member
+ * status requests. Each write adds one etcd call. */
 static void test_asks_no_more_than_it_must(void **state)
 {
     (void)state;
@@ -126,12 +128,13 @@ static void test_held_id_is_free_again(void **state)
     host_delete(&a, "web", "x", 5000);
     bench_run(&bench, 6000);
     (void)host_story(&a);
-    host_find(&a, "web", "x")->revision = 0; /* as a registry forgets it */
+    /* The registry forgets the revision when the re-registration block ends. */
+    host_find(&a, "web", "x")->revision = 0;
     host_put(&a, "web", "x", "10.0.0.1");
     bench_run(&bench, 100);
     assert_story(&a, "done web/x");
     host_delete(&a, "web", "x", 5000);
-    bench_run(&bench, 200000); /* the leader takes it out of etcd */
+    bench_run(&bench, 200000); /* The leader eventually deletes the expired block from etcd. */
     assert_story(&a, "done web/x, web/x gone: deregistered");
     host_end(&a);
 }
@@ -144,7 +147,7 @@ static void ignore(void *arg, int code, const char *why, const struct etcd_txn_r
     assert_int_equal(code, 0);
 }
 
-/* What somebody does with etcdctl. */
+/* Writes a key directly to etcd, as an operator would with etcdctl. */
 static void put_by_hand(const char *key, const char *value)
 {
     struct etcd *e = etcd_model_connect(bench.etcd, NULL);
@@ -175,12 +178,12 @@ static void test_wrong_values_are_nothing(void **state)
     bench_run(&bench, 100);
     assert_story(&a, "done web/y");
     host_delete(&a, "web", "y", 0);
-    bench_run(&bench, 200000); /* etcd counts them, too */
+    bench_run(&bench, 200000); /* etcd's key count includes the invalid keys. This must not trigger a resync. */
     assert_int_equal(host_status(&a).copies, 1);
     host_end(&a);
 }
 
-/* A key without a lease would never go by itself. */
+/* A manually written leader key has no lease and would never expire, so the node must replace it. */
 static void test_a_leader_by_hand_is_none(void **state)
 {
     (void)state;
@@ -213,13 +216,14 @@ static void test_sync_and_pass(void **state)
     host_end(&a);
     bench_run(&bench, 10000);
     (void)host_story(&b);
-    host_ask(&b, STORE_PASS, "web", "x"); /* nobody to ask */
+    host_ask(&b, STORE_PASS, "web", "x"); /* The owner is down, so proxying fails. */
     bench_run(&bench, 100);
     assert_story(&b, "failed web/x");
     host_end(&b);
 }
 
-/* Who has far more than the one that is asked loses them with their renewals, until the shares are about even. */
+/* A node that receives a renewal takes the instance over if its owner has far more instances, until ownership is
+ * roughly balanced. */
 static void test_renewals_even_the_shares_out(void **state)
 {
     char id[16];
@@ -233,10 +237,11 @@ static void test_renewals_even_the_shares_out(void **state)
         host_ask(&b, STORE_PASS, "web", id);
         bench_run(&bench, 30);
         if (strncmp(host_story(&b), "failed", strlen("failed")) == 0)
-            host_put(&b, "web", id, "10.0.0.1"); /* as a registry does whose owner cannot be reached */
+            /* Take over the instance, as the registry does when the owner is unreachable. */
+            host_put(&b, "web", id, "10.0.0.1");
         bench_run(&bench, 30);
     }
-    assert_int_equal(host_owned(&a, "a"), 220); /* 80, half as many again, and 100 */
+    assert_int_equal(host_owned(&a, "a"), 220); /* The threshold is 1.5 times b's 80 instances, plus 100. */
     assert_int_equal(host_owned(&a, "b"), 80);
     host_end(&a);
     host_end(&b);
@@ -257,7 +262,7 @@ static void test_nodes_that_are_gone_are_forgotten(void **state)
     host_end(&a);
 }
 
-/* ── values beside the registry ── */
+/* ── Key-value state ── */
 
 static void test_values_are_everybodys(void **state)
 {
@@ -276,7 +281,7 @@ static void test_values_are_everybodys(void **state)
     bench_run(&bench, 100);
     assert_string_equal(host_told(&b), "mail/2=y all/1=a");
     host_end(&a);
-    host_join(&a, &bench, "c"); /* reads them */
+    host_join(&a, &bench, "c"); /* A new node loads the existing pairs. */
     assert_string_equal(host_told(&a), "all/1=a mail/2=y");
     assert_string_equal(host_kept(&a), "all/1=a mail/2=y");
     host_end(&a);

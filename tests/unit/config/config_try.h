@@ -1,19 +1,19 @@
-/* Configurations from literals, for the tests of config/. */
+/* Test helpers that parse configurations from string literals. */
 #ifndef TESTS_UNIT_CONFIG_CONFIG_TRY_H
 #define TESTS_UNIT_CONFIG_CONFIG_TRY_H
 
 #include "config/option.h"
 
-/* Parses `text` under the label "t.conf"; fails the test with the message if it is refused. Freed by the caller. */
+/* Parses `text` as the file "t.conf" and fails the test if it is invalid. The caller frees the result. */
 struct config *config_good(const char *text);
 struct config *config_good_dev(const char *text);
-/* Fails the test unless `text` is refused with exactly `message`. */
+/* Fails the test unless `text` is rejected with exactly `message`. */
 void config_bad(const char *text, const char *message);
-/* As config_good, with one override "section.key" = value. */
+/* Like config_accept() and config_reject(), with one command-line override of the form section.key=value. */
 struct config *config_good_override(const char *text, const char *section, const char *key, const char *value);
 void config_bad_override(const char *text, const char *section, const char *key, const char *value,
                          const char *message);
-/* Fails the test unless the validity of `text` is `is_valid`. */
+/* Fails the test unless `text` is accepted (if `is_valid`) or rejected (otherwise). */
 void config_expect(const char *text, bool is_valid);
 
 #define RELOADS false

@@ -1,4 +1,5 @@
-/* The sample and the manual in the repository are those of the table, and the sample tells the truth. */
+/* Checks that the committed sample configuration and man page match the option tables, and that the sample shows the
+ * real defaults. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -63,8 +64,8 @@ static void both_name_every_option(void **state)
     buf_fini(&man);
 }
 
-/* Takes the comment sign off every line that looks like "#key = value" or "#[section]", up to [notify NAME]: which of
- * its keys may stand together depends on the type. */
+/* Uncomments every "#key = value" and "#[section]" line. Stops at [notify NAME], whose valid key combinations depend on
+ * the notifier type. */
 static void uncomment(struct buf *sample, struct buf *out)
 {
     const char *at = buf_cstr(sample), *end = strstr(at, "#[notify ");

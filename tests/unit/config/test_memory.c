@@ -1,5 +1,5 @@
-/* Out of memory: each allocation of a load refused once, and all from one on. It fails as a whole and leaves nothing
- * behind. */
+/* Injects a failure at each allocation made while loading a configuration, both once and persistently. The load must
+ * fail completely and leak no memory. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>

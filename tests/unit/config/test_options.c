@@ -1,4 +1,4 @@
-/* The options of the shared sections: defaults, bounds, invalid values, and whether a reload can change them. */
+/* Tests the options of the shared sections: defaults, bounds, invalid values, and whether a reload can change them. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>

@@ -1,4 +1,4 @@
-/* Lists, and the rules between options. */
+/* Tests list-valued options and the constraints between options. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -122,7 +122,8 @@ static void domains(void **state)
     char text[256] = "[dns]\ndomain = ", label[61];
     memset(label, 'a', 59);
     label[59] = '\0';
-    snprintf(text, sizeof(text), "[dns]\ndomain = %s.%.58s\n", label, label); /* 1 + 59 + 1 + 58 + 1 = 120 */
+    /* The longest allowed domain: 1 + 59 + 1 + 58 + 1 = 120 bytes in wire format. */
+    snprintf(text, sizeof(text), "[dns]\ndomain = %s.%.58s\n", label, label);
     config_free(config_good(text));
     snprintf(text, sizeof(text), "[dns]\ndomain = %s.%s\n", label, label);
     struct err e;

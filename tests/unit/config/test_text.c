@@ -1,4 +1,4 @@
-/* The text: sections, keys, comments, long lines, and every way to get them wrong. */
+/* Tests the configuration file syntax: sections, keys, comments, long lines, and their error messages. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -125,7 +125,7 @@ static void a_long_line_is_kept_whole_or_refused(void **state)
     size_t room = CONFIG_LINE_MAX - strlen("command = /c ");
     memset(argument, 'x', room);
     argument[room] = '\0';
-    argument[3900] = '\0'; /* a path has its own bound */
+    argument[3900] = '\0'; /* Stay below the separate length limit for paths. */
     snprintf(text, sizeof(text), "[script s]\ncommand = /c %s\nuser = u\n", argument);
     struct config *c = config_good(text);
     assert_int_equal(strlen(c->scripts[0].command), 3 + 3900);

@@ -1,6 +1,5 @@
-/* core/core alone, among fakes: what is carried out in which order, and what happens when a part says no. The fakes
- * stand in for the registry, publisher, health plan and history at link time and write what they are asked to a trace.
- */
+/* Tests the order in which the core executes effects, and how it handles failing dependencies. Fakes replace the
+ * registry, publisher, health scheduler and changelog at link time and record their calls in a trace. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stdio.h>
@@ -16,22 +15,22 @@
 
 static struct world {
     char trace[TRACE_MAX];
-    int step_rc; /* of the next steps */
+    int step_rc; /* Return code of the fake registry_step(). */
     int flush_rc, submit_rc, plan_rc, resync_rc;
     bool is_outrun;
-    uint64_t next_ms; /* of the registry */
+    uint64_t next_ms; /* The fake registry's next deadline. */
     uint64_t next_ticket;
     uint64_t submitted[2048];
     size_t n_submitted;
-    size_t backlog; /* completions that the store has beside those, which do nothing */
+    size_t backlog; /* Number of extra no-op completions queued in the fake store. */
     struct core *core;
-    uint64_t feed_on_reply; /* request that the reply hook feeds once; 0: none */
+    uint64_t feed_on_reply; /* Request ID that the reply callback submits once, or 0 for none. */
     size_t n_replies;
-    size_t n_waiting;              /* effects that nobody waited for */
-    struct instance *changed;      /* by EVENT_DRAIN; NULL: none */
-    const char *file;              /* that defines it */
-    struct store_op noted;         /* the last note */
-    const struct store_news *told; /* by a shared store, once */
+    size_t n_waiting;              /* Number of effects published with can_wait set. */
+    struct instance *changed;      /* Instance that EVENT_DRAIN reports as changed, or NULL. */
+    const char *file;              /* Service file that defines `changed`, or NULL. */
+    struct store_op noted;         /* The last STORE_NOTE operation submitted. */
+    const struct store_news *told; /* Update that the fake store returns from its next poll. */
 } w;
 
 static const struct loop_time now = {.now_ms = 1000, .mono_ms = 5000, .wall_us = 7};
@@ -46,14 +45,14 @@ static void note(const char *fmt, ...)
     va_end(ap);
 }
 
-/* Compares the trace since the last call. */
+/* Asserts that the trace recorded since the last call equals `text`, then clears it. */
 static void expect(const char *text)
 {
     assert_string_equal(w.trace, text);
     w.trace[0] = '\0';
 }
 
-/* ── fakes ── */
+/* ── Fakes ── */
 
 static struct effect *effect_add(struct effects *x, enum effect_type type)
 {
@@ -67,7 +66,8 @@ static struct effect *effect_add(struct effects *x, enum effect_type type)
     return e;
 }
 
-static struct description *shown; /* of the latest reply; given back by each step, as a registry does it */
+/* Instance spec in the latest reply. Each step releases it, as the real registry does. */
+static struct description *shown;
 
 static void show(int n)
 {
@@ -82,8 +82,8 @@ static void show(int n)
     snprintf(shown->id, 8, "id%d", n);
 }
 
-/* REGISTER persists; its ticket is the request. The commit changes and replies. RENEW moves a lease and replies at
- * once. */
+/* Fake registry. REGISTER emits a store write whose ticket is the request ID, and its commit emits a change and a
+ * reply. RENEW emits a lease update and an immediate reply. */
 int registry_step(struct registry *r, const struct event *ev, uint64_t now_ms, struct effects *out)
 {
     show(0);
@@ -203,7 +203,7 @@ int health_resync(struct health *h, const struct registry *r, uint64_t now_ms)
     return w.resync_rc;
 }
 
-/* There are no residents here. */
+/* Stubs: these tests register no instances by host name. */
 int residents_effect(struct residents *r, const struct effect *x, uint64_t now_ms)
 {
     return 0;
@@ -353,7 +353,7 @@ static void feed(enum event_type type, uint64_t request)
     core_event(w.core, &ev, &now);
 }
 
-/* ── tests ── */
+/* ── Tests ── */
 
 static void reply_follows_publication(void **state)
 {
@@ -386,10 +386,10 @@ static void the_store_is_exchanged_when_all_is_settled(void **state)
 {
     static const struct store_vtable other = {.is_durable = true, .submit = fake_submit, .poll = fake_poll};
     feed(EVENT_REGISTER, 1);
-    assert_false(core_is_settled(w.core)); /* the store has it */
+    assert_false(core_is_settled(w.core)); /* The write is still pending in the store. */
     w.flush_rc = ERR_NOMEM;
     core_turn(w.core, &now);
-    assert_false(core_is_settled(w.core)); /* nobody has been told */
+    assert_false(core_is_settled(w.core)); /* The reply has not been sent yet. */
     w.flush_rc = 0;
     core_turn(w.core, &now);
     assert_true(core_is_settled(w.core));
@@ -403,7 +403,7 @@ static void who_waits_is_told_to_the_publisher(void **state)
     feed(EVENT_RENEW, 2);
     core_turn(w.core, &now);
     assert_int_equal(w.n_waiting, 0);
-    feed(EVENT_DRAIN, 3); /* changes, but replies to nobody */
+    feed(EVENT_DRAIN, 3); /* Emits a change without a reply, so publishing can wait. */
     assert_int_equal(w.n_waiting, 1);
     feed(EVENT_RENEW, 4);
     assert_int_equal(w.n_waiting, 1);
@@ -440,7 +440,8 @@ static void completions_survive_lack_of_memory(void **state)
     w.step_rc = ERR_NOMEM;
     core_turn(w.core, &now);
     expect("step-fails flush ");
-    assert_in_range(core_next_ms(w.core), now.now_ms + 1, now.now_ms + 100); /* later, not in a busy loop */
+    /* The retry is delayed to avoid a busy loop. */
+    assert_in_range(core_next_ms(w.core), now.now_ms + 1, now.now_ms + 100);
     w.step_rc = 0;
     core_turn(w.core, &now);
     expect("committed(1) mark plan history committed(2) mark plan history flush reply(1,id1) reply(2,id2) wake ");
@@ -481,7 +482,7 @@ static void deadlines_are_worked_off(void **state)
 static void deadlines_do_not_wait_for_a_backlog(void **state)
 {
     w.next_ms = 1000;
-    w.backlog = 100000; /* more than one turn takes */
+    w.backlog = 100000; /* More completions than one iteration processes. */
     core_turn(w.core, &now);
     assert_true(w.backlog > 0);
     assert_non_null(strstr(w.trace, "time "));
@@ -536,7 +537,8 @@ static void burst_is_answered_whole(void **state)
     assert_int_equal(w.n_replies, 10000);
 }
 
-/* How many requests are fed until the turn is full; `most` if it is not. */
+/* Submits requests until the core reaches its per-iteration limit, up to `limit` requests. Returns how many were
+ * submitted. */
 static size_t feed_until_full(enum event_type type, size_t most)
 {
     size_t n = 0;
@@ -553,16 +555,16 @@ static void turn_takes_so_many_writes(void **state)
     core_turn(w.core, &now);
     for (int turn = 0; turn < 3; turn++) {
         assert_in_range(feed_until_full(EVENT_REGISTER, 2000), 500, 1999);
-        w.backlog = w.n_submitted; /* completions that trace nothing */
+        w.backlog = w.n_submitted; /* Substitute no-op completions to keep the trace empty. */
         w.n_submitted = 0;
         core_turn(w.core, &now);
-        assert_int_equal(w.backlog, 0); /* all that were taken are committed in their turn */
+        assert_int_equal(w.backlog, 0); /* All accepted writes complete in the same iteration. */
         assert_false(core_is_full(w.core));
     }
 }
 
-/* What files define is not in the store, but how it is, for the next start: nobody waits for that, whatever becomes of
- * it. */
+/* An instance defined in a service file is not stored, but its health state is saved for the next start. No request
+ * waits for that write, and a failure is ignored. */
 static void the_state_of_a_files_instance_is_noted(void **state)
 {
     struct description *d = calloc(1, sizeof(*d) + 2);
@@ -579,7 +581,7 @@ static void the_state_of_a_files_instance_is_noted(void **state)
     assert_true(w.noted.kind == STORE_NOTE && w.noted.state == STATE_DRAINING && w.noted.is_draining);
     assert_string_equal(w.noted.service, "web");
     assert_string_equal(w.noted.id, "a");
-    core_turn(w.core, &now); /* its completion is nobody's */
+    core_turn(w.core, &now); /* The write's completion produces no reply. */
     expect("flush wake ");
     w.submit_rc = ERR_UNAVAILABLE;
     core_event(w.core, &drain, &now);
@@ -589,7 +591,7 @@ static void the_state_of_a_files_instance_is_noted(void **state)
     free(d);
 }
 
-/* Renewals that come together: the memory of all is asked for first, then each is fed, in order. */
+/* For a batch of renewals, the core first prefetches all instances, then processes the renewals in order. */
 static void renewals_are_looked_ahead(void **state)
 {
     struct event renewals[3] = {
@@ -600,7 +602,7 @@ static void renewals_are_looked_ahead(void **state)
     expect("flush reply(5,ok) reply(6,ok) reply(7,ok) ");
 }
 
-/* It is published and probed, and is no news: not in the history, and nobody is told. */
+/* Instances restored from the store are published and probed, but they do not enter the changelog or wake watchers. */
 static void what_is_restored_is_no_news(void **state)
 {
     struct store_record rec = {.service = "web", .id = "a"};
@@ -615,7 +617,7 @@ static void what_is_restored_is_no_news(void **state)
     expect("flush ");
 }
 
-/* ── a store that other nodes share ── */
+/* ── Shared (cluster) store ── */
 
 static void only_its_news_come_before_requests(void **state)
 {
@@ -635,8 +637,7 @@ static void others_wait_for_the_end_of_the_turn(void **state)
     expect("submit(1) ");
 }
 
-/* They would be decided from what may be no longer true. */
-/* The process was stopped in the middle: what it says now would be true of a time that is long over. */
+/* If the process stalls during an iteration, its pending replies may be outdated, so they are turned into errors. */
 static void a_turn_that_stood_still_promises_nothing(void **state)
 {
     feed(EVENT_RENEW, 1);
@@ -650,6 +651,7 @@ static void a_turn_that_stood_still_promises_nothing(void **state)
     expect("mark-lease flush reply(2,ok) ");
 }
 
+/* While store updates cannot be applied, requests are rejected because they would be decided on stale state. */
 static void requests_are_refused_without_memory_for_its_news(void **state)
 {
     const struct store_news copied = {.kind = NEWS_COPIED};
@@ -668,7 +670,8 @@ static void requests_are_refused_without_memory_for_its_news(void **state)
     expect("mark-lease flush reply(2,ok) ");
 }
 
-/* Published and probed, but nobody is told; then all who follow the changes start over. */
+/* Changes marked as quiet are published and probed without waking watchers. When the store resumes, the changelog
+ * restarts so that all watchers resync. */
 static void quiet_changes_are_told_at_once(void **state)
 {
     const struct store_news copied = {.kind = NEWS_COPIED}, resumed = {.kind = NEWS_RESUMED};

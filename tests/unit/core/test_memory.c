@@ -1,6 +1,6 @@
-/* The real control plane (registry, memory store, publisher, health plan, history, core) on virtual time, while memory
- * is short: every request gets exactly one reply, what was acknowledged is in the answers when its reply is given, and
- * when memory is back the answers are those of the registry. */
+/* Runs the real control plane (registry, memory store, publisher, health scheduler, changelog and core) on virtual time
+ * with injected allocation failures. Every request must get exactly one reply, an acknowledged write must be visible in
+ * DNS when its reply is sent, and DNS must match the registry once allocations succeed again. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stdio.h>
@@ -22,7 +22,7 @@ struct plane {
     struct store *store;
     struct health *health;
     struct changes *changes;
-    unsigned replies[REQUESTS]; /* given, by request */
+    unsigned replies[REQUESTS]; /* Number of replies received, indexed by request ID. */
     int code[REQUESTS];
 };
 
@@ -32,7 +32,8 @@ static struct loop_time plane_time(const struct plane *p)
         .now_ms = p->s.now_ms, .mono_ms = p->s.now_ms + SCENE_LAG_MS, .wall_us = p->s.now_ms * 1000};
 }
 
-/* Asking is not what memory is short for here: a name that is cold is built. */
+/* Returns the number of A records served for "web". Failure injection is suspended so that an uncached response can be
+ * built. */
 static unsigned addresses(struct plane *p)
 {
     heap_suspend();
@@ -47,7 +48,8 @@ static unsigned served(const struct plane *p)
     return s != NULL ? s->n_served : 0;
 }
 
-/* Whatever the reply is: its turn is published. */
+/* Checks that the iteration's changes are published before any reply is delivered, whether it reports success or
+ * failure. */
 static void on_reply(void *arg, const struct effect *reply)
 {
     struct plane *p = arg;
@@ -62,12 +64,12 @@ static void on_probe(void *arg, const struct probe_job *job)
 {
     struct plane *p = arg;
     struct loop_time t = plane_time(p);
-    core_probe_done(p->core, job->probe, CHECK_NONE, "", &t); /* as when no process can be had */
+    core_probe_done(p->core, job->probe, CHECK_NONE, "", &t); /* Simulate a probe that could not be started. */
 }
 
 static void on_changed(void *arg)
 {
-    /* nobody watches */
+    /* These tests have no watchers. */
 }
 
 static void plane_init(struct plane *p)
@@ -126,7 +128,8 @@ static void feed(struct plane *p, struct event ev)
     core_event(p->core, &ev, &t);
 }
 
-/* Two come, one by its session; one renews and goes; the session closes; a lease ends. */
+/* Registers three instances: a, b (bound to a session) and c (with a check). Renews and drains a, closes b's session,
+ * then deregisters and re-registers a. */
 static void scenario(struct plane *p, void (*break_memory)(unsigned), unsigned n)
 {
     struct description *a = describe("a", "10.0.0.1", 5000, NULL), *b = describe("b", "10.0.0.2", 2000, NULL),
@@ -152,11 +155,11 @@ static void scenario(struct plane *p, void (*break_memory)(unsigned), unsigned n
 
 static void check(struct plane *p)
 {
-    turns(p, 10); /* with memory again */
+    turns(p, 10); /* Let the core recover now that allocations succeed. */
     for (unsigned i = 1; i <= 8; i++)
         assert_int_equal(p->replies[i], 1);
     assert_int_equal(addresses(p), served(p));
-    turns(p, 300); /* 7.5 s: the leases of a and b are over, the instance with a check stays */
+    turns(p, 300); /* After 7.5 s the leases of a and b have expired; only c remains. */
     assert_int_equal(served(p), 0);
     assert_int_equal(addresses(p), 0);
     const struct service *s = registry_service(p->s.registry, "web");

@@ -1,4 +1,4 @@
-/* The sections of the schema, and the configuration of a build without etcd or HTTP. */
+/* Tests the list of configuration sections, and configuration errors in builds without etcd or HTTP support. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -17,7 +17,7 @@
 
 #define BUILT_WITH "not available, because rollcalld was built with "
 
-/* Loads `text` with an optional override in a build without `parts`. An empty `message` means success. */
+/* Loads `text` with an optional override in a build without `features`. An empty `message` means success. */
 static void expect(unsigned parts, const char *text, const struct config_override *o, const char *message)
 {
     struct config_schema schema = daemon_schema;

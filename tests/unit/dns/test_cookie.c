@@ -1,4 +1,5 @@
-/* DNS cookies: those of RFC 9018 appendix A, byte for byte; who gets one, and what a good one is worth. */
+/* Tests DNS cookies: the test vectors of RFC 9018 appendix A, cookies in responses, and the rate limit exemption for
+ * clients with a valid cookie. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stdio.h>
@@ -21,13 +22,13 @@ static size_t from_hex(const char *hex, uint8_t *out)
     return n;
 }
 
-/* ── cookies ── */
+/* ── Cookie generation and validation ── */
 
 struct vector {
     const char *secrets, *address;
     uint32_t now_s;
-    const char *received; /* "": the client's part of `made`, and nothing else */
-    uint32_t received_s;  /* when it was still good */
+    const char *received; /* Cookie in the query, or "" if it had only the client cookie. */
+    uint32_t received_s;  /* A time at which `received` was still valid. */
     const char *made;
 };
 
@@ -75,7 +76,8 @@ static void vectors_of_rfc_9018(void **state)
 
 static void a_cookie_is_one_clients_for_an_hour(void **state)
 {
-    struct cookies c = {.secrets = {.n = 1}, .now_s = UINT32_MAX - 10}; /* in 2106 it goes on at 0 */
+    /* Start just before the 32-bit timestamp wraps around in 2106. */
+    struct cookies c = {.secrets = {.n = 1}, .now_s = UINT32_MAX - 10};
     uint8_t address[16], option[COOKIE_OPTION_LEN], *cookie = option + 4;
     struct cookie_client client = client_of(&c, "192.0.2.1", address);
     cookie_write_option(&client, (const uint8_t *)"12345678", option);
@@ -112,7 +114,7 @@ static void secrets_are_lines_of_hexadecimal_digits(void **state)
     assert_memory_equal(s.bytes[0], "\xe5\xe9\x73\xe5", 4);
 }
 
-/* ── answers ── */
+/* ── Cookies in responses ── */
 
 static struct scene scene;
 static struct cookies cookies = {.secrets = {.n = 1}, .now_s = NOW_S};
@@ -137,12 +139,12 @@ static int end(void **state)
 }
 
 struct asked {
-    const char *name; /* NULL: no question */
-    size_t n, len;    /* so many options with so many bytes of `cookie` */
+    const char *name; /* Query name, or NULL to omit the question section. */
+    size_t n, len;    /* Number of COOKIE options, and the length of each in bytes. */
     bool is_tcp, is_stranger;
 };
 
-/* The answer is in scene.packet; returns its length. */
+/* Submits the query and returns the length of the response, which is left in fixture.packet. */
 static size_t ask(const struct asked *a)
 {
     uint8_t query[512];
@@ -178,7 +180,7 @@ static unsigned rcode(void)
     return scene.packet[3] & DNS_RCODE_MASK;
 }
 
-/* An answer whose OPT ends with a good cookie; it is kept for the next question. */
+/* Returns true if the response's OPT record ends with a valid cookie, and saves that cookie for the next query. */
 static bool ends_with_cookie(size_t len)
 {
     const uint8_t *option = scene.packet + len - COOKIE_OPTION_LEN;
@@ -203,7 +205,7 @@ static void who_sends_a_cookie_gets_one(void **state)
     assert_false(ends_with_cookie(ask(&(struct asked){.name = "web.service.local"})));
 }
 
-/* The name is built when it is asked for the first time: the question waits, and its cookie with it. */
+/* The first query for a name is deferred until its response template is built. The cookie must survive the deferral. */
 static void a_question_that_waits_keeps_its_cookie(void **state)
 {
     scene_add(&scene, "cold", &(struct scene_instance){.id = "a", .address = "10.0.0.1"});
@@ -227,7 +229,7 @@ static void only_the_first_cookie_counts(void **state)
     assert_true(ends_with_cookie(ask(&(struct asked){.name = "web.service.local", .n = 3, .len = 8})));
 }
 
-/* As many addresses as fit, and the cookie. */
+/* A truncated response holds as many addresses as fit while leaving room for the cookie. */
 static void a_full_answer_has_room_for_it(void **state)
 {
     scene_policy(&scene, &(struct service_policy){.ttl_s = 5, .answer = ANSWER_ALL}, NULL, 0);
@@ -244,7 +246,7 @@ static void a_full_answer_has_room_for_it(void **state)
     assert_true((scene.packet[2] & DNS_TC >> 8) != 0);
 }
 
-/* RFC 7873 section 5.4. */
+/* RFC 7873 section 5.4: a client may request a server cookie with an empty question section. */
 static void a_query_without_a_question_asks_for_a_cookie(void **state)
 {
     assert_true(ends_with_cookie(ask(&(struct asked){.n = 1, .len = 8})));
@@ -262,7 +264,7 @@ static void a_query_without_a_question_asks_for_a_cookie(void **state)
     assert_int_equal(rcode(), DNS_FORMERR);
 }
 
-/* The limit is one a second here. */
+/* The rate limit in this test is one response per second. */
 static void a_stranger_is_limited_until_it_is_known(void **state)
 {
     const struct asked plain = {.name = "web.service.local", .is_stranger = true};

@@ -1,4 +1,4 @@
-/* Out of memory in base/ and dns/: each allocation fails once, and nothing leaks or is half done. */
+/* Injects allocation failures into base/ and dns/, and checks that they cause no leaks or partial results. */
 #include <stdarg.h>
 #include <stddef.h>
 #include <setjmp.h>
@@ -45,7 +45,7 @@ static void test_map(void **state)
     for (size_t i = 0; i < N; i++)
         map_insert(&m, &nodes[i], i * 3);
     assert_true(heap_reset());
-    assert_int_equal(m.n_buckets, 16); /* it could not grow, and goes on with longer chains */
+    assert_int_equal(m.n_buckets, 16); /* The map could not grow but still works, with longer chains. */
     for (size_t i = 0; i < N; i++)
         assert_ptr_equal(map_first(&m, i * 3), &nodes[i]);
     assert_int_equal(m.len, N);
@@ -66,7 +66,7 @@ static void test_zone(void **state)
     for (int i = 0; i < 40; i++)
         strcat(text, "\"a string of some length that makes the buffers grow\"\n");
     strcat(text, ")\n");
-    for (int i = 0; i < 40; i++) /* more than the first room for records */
+    for (int i = 0; i < 40; i++) /* Enough records to make the record array grow. */
         sprintf(text + strlen(text), "h%d A 10.0.0.%d\n", i, i);
 
     long live = heap_live();

@@ -1,4 +1,4 @@
-/* Names: text and wire form, limits, folding, suffixes; and the cursors of wire.h. */
+/* Tests domain names (text and wire format, length limits, case folding, suffix matching) and the cursors in wire.h. */
 #include "dns/name.h"
 
 #include <stdarg.h>
@@ -79,7 +79,8 @@ static void test_refuses(void **state)
 
 static void test_name_length_limit(void **state)
 {
-    /* 126 labels of one byte: 126 * 2 + 1 = 253 bytes. Then a label of 1 makes 255, a label of 2 makes 256. */
+    /* 126 one-byte labels take 126 * 2 + 1 = 253 bytes. Another one-byte label reaches the limit of 255, and a two-byte
+     * label exceeds it. */
     char text[300] = "";
     for (int i = 0; i < 126; i++)
         strcat(text, "a.");
@@ -148,7 +149,8 @@ static void test_folding(void **state)
     dns_name_fold_loose(&loose);
     assert_string_equal(dns_name_text(loose.wire, out), "_my-svc.a-b.service-.local.");
     assert_false(dns_name_is_equal(&exact, &loose));
-    struct dns_name odd = name_of("\\091\\096\\123.\\195\\156"); /* [ ` { and bytes above 127 are no letters */
+    /* Folding must not change '[', '`', '{' or bytes above 127. */
+    struct dns_name odd = name_of("\\091\\096\\123.\\195\\156");
     struct dns_name same = odd;
     dns_name_fold_loose(&same);
     assert_true(dns_name_is_equal(&odd, &same));
@@ -169,7 +171,7 @@ static void test_is_under(void **state)
     assert_false(is_under("c", "b.c"));
     assert_false(is_under("ab.c", "b.c"));
     assert_false(is_under("a.B.c", "b.c"));
-    assert_false(is_under("x\\001b.c", "b.c")); /* the bytes end alike, the labels do not */
+    assert_false(is_under("x\\001b.c", "b.c")); /* The suffix matches, but not at a label boundary. */
     assert_false(is_under(".", "c"));
 }
 
@@ -193,7 +195,7 @@ static void test_random_wire_round_trips(void **state)
     }
 }
 
-/* Only the one name that an address has. */
+/* Only the canonical reverse name of an address is accepted. */
 static void test_names_of_addresses(void **state)
 {
 #define V6 ".0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.8.b.d.0.1.0.0.2.ip6.arpa"
@@ -224,7 +226,7 @@ static void test_names_of_addresses(void **state)
     for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
         uint8_t address[REVERSE_ADDRESS_MAX];
         struct dns_name n = name_of(rows[i].name);
-        uint8_t *exact = malloc(n.len); /* a sanitizer sees what is read behind it */
+        uint8_t *exact = malloc(n.len); /* An exact-size copy lets a sanitizer detect overreads. */
         memcpy(exact, n.wire, n.len);
         assert_int_equal(reverse_read(exact, n.len, address), rows[i].len);
         assert_memory_equal(address, rows[i].address, rows[i].len);
@@ -253,7 +255,7 @@ static void test_wire_cursors(void **state)
     assert_int_equal(wire_u8(&r), 0);
     assert_true(r.failed);
     assert_null(wire_take(&cut, 5));
-    assert_int_equal(wire_u8(&cut), 0); /* sticky: there would be a byte */
+    assert_int_equal(wire_u8(&cut), 0); /* The error is sticky: the read fails although bytes remain. */
     assert_true(cut.failed);
 }
 

@@ -1,5 +1,5 @@
-/* Zone files: every type of data, the grouping into sets, and every refusal with its line. The expected wire forms were
- * made by another implementation (dnspython). */
+/* Tests the zone file parser: RDATA of every type, grouping into RRsets, and every error with its line number. The
+ * expected wire formats were generated with an independent implementation, dnspython. */
 #include "dns/zone.h"
 
 #include <stdarg.h>
@@ -106,7 +106,7 @@ static void test_data_of_every_type(void **state)
     }
 }
 
-/* Owners, TTLs, classes, origins, comments, parentheses. */
+/* Covers zone file syntax: owner names, TTLs, classes, $ORIGIN, comments and parentheses. */
 static void test_presentation(void **state)
 {
     struct zone *z = zone_of("; a comment\n"
@@ -130,7 +130,7 @@ static void test_presentation(void **state)
     assert_int_equal(www->n, 3);
     assert_int_equal(www->ttl, 60);
     assert_memory_equal(www->owner.wire, "\3WWW", 4);
-    for (size_t i = 0; i < 3; i++) /* in the order of the file */
+    for (size_t i = 0; i < 3; i++) /* Records keep their order from the file. */
         assert_int_equal(www->rdata[i].wire[3], i + 1);
     const struct zone_rrset *ab = find(z, "a.b.sub.service.local", DNS_AAAA);
     assert_non_null(ab);
@@ -140,7 +140,7 @@ static void test_presentation(void **state)
     assert_memory_equal(c->rdata[0].wire, "\16; no comment (\1b\1c", 19);
     assert_non_null(find(z, "service.local", DNS_A));
     assert_non_null(find(z, "d\\.e.service.local", DNS_A));
-    assert_non_null(find(z, "f\\..service.local", DNS_A)); /* an escaped dot ends no name */
+    assert_non_null(find(z, "f\\..service.local", DNS_A)); /* An escaped trailing dot does not make a name absolute. */
     assert_null(find(z, "www.service.local", DNS_AAAA));
     assert_null(find(z, "nope.service.local", DNS_A));
     assert_memory_equal(z->apex.wire, "\7service\5local", 15);
@@ -191,7 +191,7 @@ static void test_apex_is_compared_without_case(void **state)
 
 static void test_cname_chains(void **state)
 {
-    /* Eight links are followed; the ninth name may be a service or lie outside. */
+    /* A chain may have eight CNAME records. Its final target may be a service name or lie outside the zone. */
     struct zone *z = zone_of("c1 CNAME c2\nc2 CNAME c3\nc3 CNAME c4\nc4 CNAME C5\n"
                              "c5 CNAME c6\nc6 CNAME c7\nc7 CNAME c8\nc8 CNAME user_service\n"
                              "out CNAME www.example.com.\n");
@@ -222,7 +222,7 @@ static void test_refusals(void **state)
         const char *text;
         const char *says;
     } rows[] = {
-        /* shape of the text */
+        /* Lexical errors. */
         {"a A 10.0.0.1\nb TXT ( \"x\"\nc A 10.0.0.2\n", "z:2: a parenthesis is opened"},
         {"a TXT (\n( x\n", "z:1: a parenthesis is opened"},
         {"a A (\n10.0.0.1 ))\n", "z:2: unmatched closing parenthesis"},
@@ -233,7 +233,7 @@ static void test_refusals(void **state)
         {"a TXT x\\\n", "z:1: a line ends with a backslash"},
         {"a TXT \"x\\\n\"", "z:1: a line ends with a backslash"},
         {"\n\na TXT \"\001\"\n", "z:3: invalid control character; escape it as \\DDD"},
-        /* directives */
+        /* Invalid directives. */
         {"$INCLUDE other.zone\n", "z:1: $INCLUDE is not supported; put"},
         {"$GENERATE 1-9 a A 10.0.0.$\n", "z:1: $GENERATE is not supported; list each record"},
         {"$FOO 1\n", "z:1: unknown directive $FOO; only"},
@@ -243,7 +243,7 @@ static void test_refusals(void **state)
         {"$TTL 2147483648\n", "z:1: invalid TTL '2147483648': expected 0 to 2147483647"},
         {"$TTL 4000w\n", "z:1: invalid TTL '4000w': expected 0 to 2147483647"},
         {"$ORIGIN a..b\n", "z:1: invalid name 'a..b': empty label"},
-        /* heads */
+        /* Invalid owner, TTL, class or type. */
         {"  A 10.0.0.1\n", "z:1: the first record needs an owner name"},
         {"a\n", "z:1: missing record type"},
         {"a 300 IN\n", "z:1: missing record type"},
@@ -261,7 +261,7 @@ static void test_refusals(void **state)
         {"a 1 2 A 10.0.0.1\n", "z:1: unknown record type '2'"},
         {"a..b A 10.0.0.1\n", "z:1: invalid name 'a..b': empty label"},
         {"\"a\" A 10.0.0.1\n", "z:1: a domain name must not be quoted"},
-        /* places */
+        /* Records at owner names where they are not allowed. */
         {"www.example.com. A 10.0.0.1\n", "z:1: 'www.example.com.' is outside the zone 'service.local.'"},
         {"local. A 10.0.0.1\n", "z:1: 'local.' is outside"},
         {"xservice.local. A 10.0.0.1\n", "z:1: 'xservice.local.' is outside"},
@@ -272,7 +272,7 @@ static void test_refusals(void **state)
         {"a SOA ns h 1 1 1 1 1\n", "z:1: the SOA record must be at the apex 'service.local.'"},
         {"@ SOA ns h 1 1 1 1 1\na A 10.0.0.1\n@ SOA ns h 2 1 1 1 1\n",
          "z:3: duplicate SOA record (the first is on line 1)"},
-        /* types that are not served */
+        /* Unsupported record types. */
         {"a DNAME b\n", "z:1: DNAME is not supported; use a CNAME"},
         {"a TYPE39 \\# 1 00\n", "z:1: DNAME is not supported; use"},
         {"a RRSIG A 5 3 86400 20300101000000 20290101000000 1 a. AAAA\n", "remove RRSIG"},
@@ -288,7 +288,7 @@ static void test_refusals(void **state)
         {"a TYPE24 \\# 0\n", "remove SIG"},
         {"a TYPE25 \\# 0\n", "remove KEY"},
         {"a TYPE30 \\# 0\n", "remove NXT"},
-        /* data */
+        /* Invalid RDATA. */
         {"a A\n", "z:1: invalid A record data"},
         {"a A 10.0.0\n", "example: 10.0.0.5"},
         {"a A 10.0.0.1 10.0.0.2\n", "example: 10.0.0.5"},
@@ -309,7 +309,7 @@ static void test_refusals(void **state)
         {"@ SOA ns h 1 1 1 1\n", "example: ns hostmaster"},
         {"a NULL x\n", "z:1: invalid NULL record data"},
         {"a SVCB 1 b alpn=h2 alpn=h3\n", "z:1: invalid SVCB record data"},
-        /* generic data */
+        /* Invalid RDATA in the generic \# format. */
         {"a TYPE65280 \\#\n", "z:1: \\# must be followed by the RDATA length"},
         {"a TYPE65280 \\# x\n", "z:1: \\# must be followed by the RDATA length"},
         {"a TYPE65280 \\# 65536 00\n", "z:1: \\# must be followed by the RDATA length"},
@@ -326,7 +326,7 @@ static void test_refusals(void **state)
         {"a MX \\# 2 0001\n", "z:1: invalid MX record data"},
         {"a SRV \\# 9 000000000000c00c00\n", "z:1: invalid SRV record data"},
         {"@ SOA \\# 3 000000\n", "z:1: invalid SOA record data"},
-        /* records against each other */
+        /* Conflicts between records. */
         {"a CNAME b\nc A 10.0.0.1\nA TXT x\n", "z:3: 'a.service.local.' has a CNAME and other data (lines 1 and 3)"},
         {"a A 10.0.0.1\na CNAME b\n", "z:2: 'a.service.local.' has a CNAME and other data"},
         {"a CNAME b\na CNAME c\n", "z:2: 'a.service.local.' has a CNAME and other data"},
@@ -366,14 +366,15 @@ static void test_long_names_and_labels_in_errors(void **state)
     text[0] = '\0';
     for (int i = 0; i < 122; i++)
         strcat(text, "a.");
-    strcat(text, "a A 10.0.0.1\n"); /* 123 labels of one byte and service.local: 246 + 15 */
+    strcat(text, "a A 10.0.0.1\n"); /* 123 one-byte labels (246 bytes) plus the origin (15 bytes) exceed 255 bytes. */
     assert_int_equal(zone_parse(text, strlen(text), "z", &apex, 5, &z, &e), ERR_FORMAT);
     assert_non_null(strstr(e.text, "with its origin exceeds 255 bytes"));
 }
 
 static void test_the_longest_record(void **state)
 {
-    size_t longest = 65535 - 12 - (255 + 4) - 11 - 12; /* header, question, OPT; the record's own head */
+    /* Maximum RDATA: the message size minus the header, longest question, OPT record and the record's own header. */
+    size_t longest = 65535 - 12 - (255 + 4) - 11 - 12;
     char *text = malloc(200000);
     assert_non_null(text);
     for (size_t n_bytes = longest; n_bytes <= longest + 1; n_bytes++) {
@@ -393,7 +394,7 @@ static void test_the_longest_record(void **state)
     strcpy(text, "a TXT");
     memset(text + 5, 't', 300 * 256);
     for (int i = 0; i < 300; i++)
-        text[5 + i * 256] = ' '; /* 300 strings of 255 bytes */
+        text[5 + i * 256] = ' '; /* Split the data into 300 strings of 255 bytes. */
     text[5 + 300 * 256] = '\0';
     struct zone *none = NULL;
     struct err too_much;
@@ -408,7 +409,7 @@ static void test_the_longest_record(void **state)
     free(text);
 }
 
-/* Each record fits, not all of them together: told for the line with which it is too much. */
+/* An RRset must fit in one DNS message. The error names the line of the first record that exceeds the limit. */
 static void test_the_largest_set(void **state)
 {
     const unsigned most = 65253 / 16;
@@ -441,11 +442,11 @@ static void test_a_large_zone(void **state)
         len += (size_t)sprintf(text + len, "h%d A 10.%d.%d.1\n", i / 2, i % 2, i % 200);
     struct dns_name apex = name_of("service.local");
     struct zone *z = NULL;
-    clock_t began = clock(); /* CPU time: others may have the machine */
+    clock_t began = clock(); /* Measure CPU time, because the machine may be busy. */
     assert_int_equal(zone_parse(text, len, "z", &apex, 5, &z, NULL), 0);
     assert_int_equal(z->n, N / 2);
     assert_int_equal(find(z, "h777.service.local", DNS_A)->n, 2);
-    assert_true(clock() - began < 5 * CLOCKS_PER_SEC); /* about 60 ms where it was written */
+    assert_true(clock() - began < 5 * CLOCKS_PER_SEC); /* Typically takes about 60 ms. */
     zone_free(z);
     free(text);
 }

@@ -1,5 +1,5 @@
-/* The etcd client without an etcd: its options, what waits in vain, and memory that runs out. Real members:
- * tests/conformance. */
+/* Tests the etcd client without an etcd server: option validation, unreachable endpoints and allocation failures. The
+ * tests against real members are in tests/conformance. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -86,7 +86,7 @@ static void who_waits_in_vain_learns_why(void **state)
     struct etcd *client;
     struct answer a;
     assert_int_equal(open_one("127.0.0.1:1", NULL, &client, NULL), 0);
-    /* on a busy host the time may be over before anything else has happened */
+    /* On a busy host the call may time out before the connection is refused, so retry with longer timeouts. */
     for (uint32_t ms = 300; ms < 20000; ms *= 2) {
         read_key(client, ms, &a);
         await(&a);
@@ -156,12 +156,12 @@ static void a_call_that_finds_no_memory_is_told(void **state)
     etcd_client_free(client);
 }
 
-/* ── a watch, told by a server of the test ── */
+/* ── watch events from a fake gRPC server ── */
 
 static void add_number(struct buf *m, unsigned field, unsigned n)
 {
     buf_putc(m, (char)(field << 3));
-    buf_putc(m, (char)n); /* under 128 */
+    buf_putc(m, (char)n); /* A one-byte varint, so n must be below 128. */
 }
 
 static void add_part(struct buf *m, unsigned field, struct buf *part)
@@ -172,7 +172,8 @@ static void add_part(struct buf *m, unsigned field, struct buf *part)
     buf_reset(part);
 }
 
-/* A WatchResponse with an event of each revision from `from` to `to`; none: the watch is there. */
+/* Queues a WatchResponse with one event for each revision from `from` to `to`. If the range is empty, the response
+ * confirms the creation of the watch instead. */
 static void tell_events(struct grpc_target *t, unsigned from, unsigned to)
 {
     struct buf m, event, kv;
@@ -210,7 +211,7 @@ static void on_news_ended(void *arg, int code, const char *why)
     on_ended(&((struct news *)arg)->end, code, why);
 }
 
-/* etcd 3.4 may go back in time after a member has caught up by a snapshot. */
+/* etcd 3.4 may resend old revisions after a member has caught up from a snapshot. */
 static void nothing_is_told_twice(void **state)
 {
     struct grpc_target *t = grpc_target_new(loop);
@@ -222,7 +223,7 @@ static void nothing_is_told_twice(void **state)
     tell_events(t, 3, 6);
     tell_events(t, 5, 6);
     tell_events(t, 5, 8);
-    grpc_target_tell(t, "\xff", 1); /* cannot be read */
+    grpc_target_tell(t, "\xff", 1); /* A malformed message, which ends the watch. */
     assert_int_equal(open_one(endpoint, NULL, &client, NULL), 0);
     struct etcd_watch w = {.key = "a", .key_len = 1, .from = 4};
     assert_non_null(client->vtable->watch(client, &w, &(struct etcd_watch_handler){&news, on_news, on_news_ended}));

@@ -1,4 +1,5 @@
-/* Our instances in etcd: what each key says, and what is there when instances, writers and etcd itself come and go. */
+/* Tests the export of instances to etcd: the key and value formats, and how the keys follow instance changes, a change
+ * of the writing node and etcd outages. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -29,13 +30,13 @@ static struct rig {
     struct vtime time;
     struct world world;
     struct etcd_model *etcd;
-    struct etcd *other; /* who writes beside us */
+    struct etcd *other; /* The etcd connection of an unrelated program. */
     struct writer writers[WRITERS];
     struct import_source *sources;
     size_t n_sources;
 } rig;
 
-/* ── the rig ── */
+/* ── fixture ── */
 
 static void on_change(const struct effect *change)
 {
@@ -116,7 +117,7 @@ static void start(uint64_t seed, const char *form, const char *where)
 static void stop(void)
 {
     for (size_t i = 0; i < WRITERS; i++) {
-        etcd_model_end(rig.writers[i].etcd); /* calls on their way end here, so the export is still needed */
+        etcd_model_end(rig.writers[i].etcd); /* This completes pending calls, so it must precede export_free(). */
         vtimer_disarm(&rig.writers[i].turn);
         export_free(rig.writers[i].export);
         etcd_model_disconnect(rig.writers[i].etcd);
@@ -164,7 +165,7 @@ static void on_granted(void *arg, int code, const char *why, int64_t lease, int6
     *(int64_t *)arg = lease;
 }
 
-/* By somebody else; `value` NULL: deletes. */
+/* Writes a key as an unrelated etcd client. Deletes the key if `value` is NULL. */
 static void put_on(const char *key, const char *value, int64_t lease)
 {
     const struct etcd_op op = {.type = value != NULL ? ETCD_PUT : ETCD_DELETE,
@@ -182,7 +183,7 @@ static void put(const char *key, const char *value)
     put_on(key, value, 0);
 }
 
-/* All that etcd has: "/svc/web/rollcall-a=10.0.0.1:80 ..." */
+/* Returns all keys and values in etcd, formatted as "/svc/web/rollcall-a=10.0.0.1:80 ...". */
 static const char *there(void)
 {
     static char out[65536];
@@ -214,9 +215,9 @@ static struct export_counts counts(size_t writer)
     return n;
 }
 
-/* ── what a key says ── */
+/* ── key and value formats ── */
 
-/* What one instance makes of it. */
+/* Runs the registration command `instance` on a new fixture and returns the exported "key=value". */
 static const char *said(const char *form, const char *where, const char *instance)
 {
     static char out[1024];
@@ -251,7 +252,7 @@ static void test_forms(void **state)
                         "{\"host\":\"2001:db8::5\",\"priority\":12,\"weight\":300,\"ttl\":5,\"text\":\"a\\\\b\"}");
 }
 
-/* CoreDNS would take 65540 for 4, the last for the first. */
+/* CoreDNS would truncate priority 65540 to 4, which would make the least preferred instance the most preferred. */
 static void test_last_priority(void **state)
 {
     (void)state;
@@ -259,7 +260,7 @@ static void test_last_priority(void **state)
         strstr(said("skydns", "/skydns", "register web a 10.0.0.5 80 priority=65530"), "\"priority\":65535,"));
 }
 
-/* It is a label of a name in CoreDNS. */
+/* CoreDNS uses the last component of the key as a DNS label, so it is limited to 63 bytes. */
 static void test_long_id(void **state)
 {
     (void)state;
@@ -297,7 +298,7 @@ static void test_nobody_imports_it(void **state)
     rig.sources = NULL;
 }
 
-/* ── what becomes of it ── */
+/* ── synchronization ── */
 
 static void test_keys_follow_instances(void **state)
 {
@@ -311,7 +312,7 @@ static void test_keys_follow_instances(void **state)
     command("undrain web b");
     command("deregister web a");
     assert_string_equal(there(), "/svc/web/rollcall-b=10.0.0.2:80");
-    command("reserve web"); /* a static name wins */
+    command("reserve web"); /* A static DNS name hides the service. */
     run(10);
     assert_string_equal(there(), "");
     assert_int_equal(counts(0).keys, 0);
@@ -361,7 +362,7 @@ static void test_many_go_in_batches(void **state)
     assert_int_equal(counts(0).due, 0);
     assert_int_equal(counts(0).writes, 5000);
     assert_in_range(etcd_model_asked(rig.writers[0].etcd) - before, 50, 70);
-    run(200000); /* they are looked at, and right */
+    run(200000); /* The periodic verification finds nothing to rewrite. */
     assert_int_equal(counts(0).writes, 5000);
 }
 
@@ -387,19 +388,19 @@ static void test_next_writer_takes_them_over(void **state)
     command("register web b 10.0.0.2 80");
     lead(0, false);
     run(1000);
-    command("deregister web b"); /* while nobody writes */
+    command("deregister web b"); /* Neither node is exporting at this point. */
     lead(1, true);
     run(1000);
     assert_int_equal(n_deletes(), 0);
     run(2 * TTL_S * 1000);
     assert_string_equal(there(), "/svc/web/rollcall-a=10.0.0.1:80");
-    assert_int_equal(n_deletes(), 1); /* with the former lease */
+    assert_int_equal(n_deletes(), 1); /* The key of b expired with the previous writer's lease. */
     lead(1, false);
     run(2 * TTL_S * 1000);
     assert_string_equal(there(), "");
 }
 
-/* To take them over lasts longer than their lease. */
+/* Moving the keys to the new writer's lease takes longer than the TTL of the old lease. No key may expire. */
 static void test_next_writer_of_many(void **state)
 {
     (void)state;
@@ -446,7 +447,7 @@ static void test_what_others_do(void **state)
     command("register web a 10.0.0.1 80");
     command("register web b 10.0.0.2 80");
     put("/svc/web/rollcall-a", NULL);
-    put_on("/svc/web/rollcall-b", "10.0.0.7:1", lease); /* another registry has the same instance */
+    put_on("/svc/web/rollcall-b", "10.0.0.7:1", lease); /* Another registry exports the same instance. */
     run(130000);
     assert_string_equal(there(),
                         "/svc/web/mine=10.0.0.9:1 /svc/web/rollcall-a=10.0.0.1:80 /svc/web/rollcall-b=10.0.0.7:1");
@@ -455,7 +456,7 @@ static void test_what_others_do(void **state)
     assert_string_equal(there(), "/svc/web/mine=10.0.0.9:1 /svc/web/rollcall-b=10.0.0.7:1");
 }
 
-/* It would be there for ever. */
+/* If one of our keys is overwritten without a lease, the export reclaims it. Otherwise it would never expire. */
 static void test_copy_without_a_lease_is_ours(void **state)
 {
     (void)state;
@@ -480,10 +481,11 @@ static void test_keys_are_looked_at_together(void **state)
     run(120000);
     uint64_t before = etcd_model_asked(rig.writers[0].etcd);
     run(600000);
-    assert_in_range(etcd_model_asked(rig.writers[0].etcd) - before, 10 + 30, 2 * 10 + 32); /* and the lease is kept */
+    /* About 30 of the requests are lease renewals. */
+    assert_in_range(etcd_model_asked(rig.writers[0].etcd) - before, 10 + 30, 2 * 10 + 32);
 }
 
-/* Whether each instance has its key, and, if `is_all`, nothing else is there. */
+/* Asserts that each instance has its key in etcd and, if `is_exact` is set, that there are no other keys. */
 static void compare(uint64_t seed, bool is_all)
 {
     char line[64], expected[4096] = "";
@@ -502,7 +504,8 @@ static void compare(uint64_t seed, bool is_all)
         fail_msg("seed %u: \"%s\" in place of \"%s\"", (unsigned)seed, there(), expected);
 }
 
-/* Messages are late and lost, the writer changes. Soon all is there, and at last nothing else. */
+/* Makes random changes while messages are delayed or lost and the writer changes. Once the faults stop, all keys must
+ * appear within 30 s, and obsolete keys must eventually disappear. */
 static void shuffle(uint64_t seed)
 {
     char line[64];

@@ -1,4 +1,5 @@
-/* Keys of others in etcd: what each says, and what becomes of instances when keys, or etcd itself, come and go. */
+/* Tests the import of other programs' etcd keys: how keys are parsed, and how the instances follow key changes and etcd
+ * outages. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -13,7 +14,7 @@
 
 static const struct description_limits limits = {.tags = 8, .meta = 8, .ports = 8, .checks = 8, .meta_bytes = 1000};
 
-/* ── what a key says ── */
+/* ── key and value parsing ── */
 
 static struct dns_name domain_of(const char *text)
 {
@@ -32,7 +33,8 @@ static struct config_import import_of(const char *form, const char *where)
     return c;
 }
 
-/* "web/a 10.0.0.5:8080 w1 p0 #eu text=hi", or why not. */
+/* Parses a key and its value. Returns a summary such as "web/a 10.0.0.5 8080 w1 p0 #eu text=hi", or the error
+ * message. */
 static const char *said(const char *form, const char *where, const char *key, const char *value)
 {
     static char out[512];
@@ -82,7 +84,7 @@ static void test_plain_keys(void **state)
                         "invalid port \"x\": expected a number from 0 to 65535");
 }
 
-/* Nobody asked for them, but what stands between may send anything. */
+/* The import never requests keys outside its prefix, but a proxy in front of etcd might return them anyway. */
 static void test_keys_of_others(void **state)
 {
     (void)state;
@@ -139,7 +141,7 @@ static void test_endpoints(void **state)
                         "missing \"Addr\": expected a value such as {\"Addr\": \"10.0.0.5:8080\"}");
 }
 
-/* ── what becomes of it ── */
+/* ── synchronization ── */
 
 struct rig {
     struct vtime time;
@@ -148,7 +150,7 @@ struct rig {
     struct etcd *reader, *writer;
     struct import *import;
     char story[4096];
-    const char *refused; /* a service that the registry does not take */
+    const char *refused; /* Name of a service that the fake registry rejects, or NULL. */
 };
 
 static struct rig rig;
@@ -215,7 +217,7 @@ static void on_written(void *arg, int code, const char *why, const struct etcd_t
     assert_int_equal(code, 0);
 }
 
-/* `value` NULL: deletes. */
+/* Writes a key to etcd, or deletes it if `value` is NULL. */
 static void put(const char *key, const char *value)
 {
     const struct etcd_op op = {.type = value != NULL ? ETCD_PUT : ETCD_DELETE,
@@ -269,7 +271,7 @@ static int teardown(void **state)
     struct etcd *clients[] = {rig.reader, rig.writer};
     vtimer_disarm(&rig.turn);
     for (size_t i = 0; i < 2; i++)
-        etcd_model_end(clients[i]); /* calls on their way end here, so the import is still needed */
+        etcd_model_end(clients[i]); /* This completes pending calls, so it must precede import_free(). */
     vtimer_disarm(&rig.turn);
     import_free(rig.import);
     for (size_t i = 0; i < 2; i++)
@@ -301,7 +303,7 @@ static void test_bad_value_is_told_once(void **state)
     put("/svc/web/a", "10.0.0.1:x");
     assert_story("+web/a=10.0.0.1, -web/a, /svc/web/a: invalid port \"x\": expected a number from 0 to 65535");
     put("/svc/web/a", "10.0.0.1:x");
-    put("/svc/web/a", "10.0.0.2:y"); /* as with a time in it */
+    put("/svc/web/a", "10.0.0.2:y"); /* Same error, different value (as if it contained a timestamp). */
     assert_story("");
     put("/svc/web/a", "10.0.0:80");
     assert_story("/svc/web/a: invalid address \"10.0.0\": expected an IPv4 address, an IPv6 address, both as v4,v6, or "
@@ -408,7 +410,7 @@ static void test_pages(void **state)
         (void)snprintf(key, sizeof(key), "/svc/web/%d", i);
         put(key, "10.0.0.1:80");
     }
-    rig.refused = "web"; /* no story */
+    rig.refused = "web"; /* Reject the instances; only the key count matters here. */
     start("plain", "/svc");
     struct import_counts n;
     import_counts(rig.import, &n);

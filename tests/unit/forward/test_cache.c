@@ -1,4 +1,4 @@
-/* What is kept of upstreams' answers, for how long, and what is given when they fail. */
+/* Tests the forwarder's cache: which responses are cached, for how long, and what is served when upstreams fail. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stdio.h>
@@ -12,7 +12,7 @@
 #include "tests/unit/forward/upstreams.h"
 
 static struct upstreams u;
-static uint8_t packet[DNS_UDP_MAX]; /* of the client */
+static uint8_t packet[DNS_UDP_MAX]; /* The client's query, overwritten by an immediate response. */
 
 static int finish(void **state)
 {
@@ -29,7 +29,7 @@ static void begin(size_t cache_bytes, uint64_t stale_ms)
     u.servers[0].ttl_s = 60;
 }
 
-/* Returns the length of an answer that is there at once. */
+/* Sends an A query. Returns the length of an immediate response, or 0 if the query was forwarded. */
 static size_t ask(const char *name, uint16_t udp_size)
 {
     return upstreams_ask_packet(&u, name, packet, upstreams_query(name, DNS_A, udp_size, packet), false, 1);
@@ -40,7 +40,7 @@ static int rcode(void)
     return packet[3] & DNS_RCODE_MASK;
 }
 
-/* Of the first record, whose name is a pointer. */
+/* Returns the TTL of the first record, whose owner name must be a compression pointer. */
 static uint32_t ttl(const uint8_t *answer)
 {
     return wire_get32(answer + DNS_HEADER_LEN + dns_name_len(answer + DNS_HEADER_LEN, 255) + 4 + 2 + 4);
@@ -69,7 +69,7 @@ static void other_questions_have_answers_of_their_own(void **state)
     begin(1 << 20, 0);
     assert_int_equal(ask("www.example", 0), 0);
     upstreams_run(&u, 100);
-    assert_int_equal(ask("www.example", 1232), 0); /* with an OPT */
+    assert_int_equal(ask("www.example", 1232), 0); /* An EDNS query has a different cache key. */
     assert_int_equal(ask("ftp.example", 0), 0);
     size_t len = upstreams_query("www.example", DNS_AAAA, 0, packet);
     assert_int_equal(upstreams_ask_packet(&u, "", packet, len, false, 1), 0);
@@ -96,18 +96,18 @@ static void some_answers_are_not_kept(void **state)
 {
     const struct upstream cases[] = {
         {.delay_ms = 1, .rcode = DNS_SERVFAIL, .ttl_s = 60},
-        {.delay_ms = 1, .rcode = DNS_NXDOMAIN}, /* nobody says for how long */
+        {.delay_ms = 1, .rcode = DNS_NXDOMAIN}, /* Negative response without an SOA, so no TTL. */
         {.delay_ms = 1},
-        {.delay_ms = 1, .ttl_s = 60, .is_alias = true}, /* nor here, though the alias has a TTL */
+        {.delay_ms = 1, .ttl_s = 60, .is_alias = true}, /* CNAME without an address or an SOA. */
         {.delay_ms = 1, .ttl_s = 60, .is_truncated = true},
-        {.delay_ms = 1, .ttl_s = 60, .padding = 3}, /* bytes that are no record */
+        {.delay_ms = 1, .ttl_s = 60, .padding = 3}, /* Trailing garbage. */
         {.delay_ms = 1, .ttl_s = 0x80000000},
     };
     begin(1 << 20, 0);
     for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
         u.servers[0] = cases[i];
         assert_int_equal(ask("www.example", 0), 0);
-        upstreams_run(&u, 1010); /* a failure is remembered for a second */
+        upstreams_run(&u, 1010); /* Failures are cached for one second. */
         assert_int_equal(u.n_replies, i + 1);
     }
     upstreams_fini(&u);
@@ -117,7 +117,7 @@ static void some_answers_are_not_kept(void **state)
     assert_int_equal(ask("www.example", 0), 0);
 }
 
-/* RFC 9520 */
+/* Negative caching of resolution failures (RFC 9520). */
 static void a_failure_is_remembered_for_a_second(void **state)
 {
     static const struct upstream cases[] = {
@@ -132,7 +132,7 @@ static void a_failure_is_remembered_for_a_second(void **state)
         assert_int_equal(u.reply[3] & DNS_RCODE_MASK, expect);
         size_t sent = u.n_queries, len = ask("WWW.example", 1232);
         assert_int_equal(rcode(), expect);
-        assert_memory_equal(packet + len - 6, "\0\17\0\2\0\15", 6); /* cached error */
+        assert_memory_equal(packet + len - 6, "\0\17\0\2\0\15", 6); /* EDE 13, Cached Error. */
         upstreams_run(&u, 999);
         assert_true(ask("www.example", 1232) > 0);
         assert_int_equal(u.n_queries, sent);
@@ -156,7 +156,7 @@ static void a_failure_over_tcp_is_none_over_udp(void **state)
         size_t len = upstreams_query(names[i], DNS_A, 0, packet);
         assert_int_equal(upstreams_ask_packet(&u, names[i], packet, len, true, 1), 0);
         upstreams_run(&u, 100);
-        assert_int_equal(u.n_replies, 2 * i + 2); /* the old answer, and a failure */
+        assert_int_equal(u.n_replies, 2 * i + 2); /* The TCP client gets stale data (old) or SERVFAIL (new). */
         assert_int_equal(ask(names[i], 0), 0);
         upstreams_run(&u, 100);
         assert_int_equal(u.n_replies, 2 * i + 3);
@@ -179,7 +179,7 @@ static void memory_is_bounded_and_who_is_asked_for_stays(void **state)
         upstreams_run(&u, 2);
         assert_true(ask("popular.example", 0) > 0);
     }
-    assert_true(heap_bytes() - before < 130000); /* with the buckets of the map */
+    assert_true(heap_bytes() - before < 130000); /* The margin covers the hash table's buckets. */
     assert_true(ask("n4999.example", 0) > 0);
     assert_int_equal(ask("n1.example", 0), 0);
 }
@@ -191,7 +191,7 @@ static void popular_names_are_fetched_before_their_time_is_over(void **state)
     upstreams_run(&u, 100);
     for (int i = 0; i < 600; i++) {
         upstreams_run(&u, 1000);
-        assert_true(ask("www.example", 0) > 0); /* nobody ever waits */
+        assert_true(ask("www.example", 0) > 0); /* Always a cache hit. */
     }
     assert_in_range(u.n_queries, 10, 13);
     ask("rare.example", 0);
@@ -215,9 +215,9 @@ static void old_answers_are_given_when_nobody_answers(void **state)
     assert_int_equal(u.reply[3] & DNS_RCODE_MASK, DNS_NOERROR);
     assert_int_equal(ttl(u.reply), 30);
     assert_memory_equal(u.reply + u.reply_len - 8, "\0\6\0\17\0\2\0\3", 8);
-    assert_true(ask("www.example", 1232) > 0); /* and at once, for a while */
+    assert_true(ask("www.example", 1232) > 0); /* For a while, stale data is served immediately. */
     upstreams_run(&u, 30000);
-    assert_int_equal(ask("www.example", 1232), 0); /* then it is tried again */
+    assert_int_equal(ask("www.example", 1232), 0); /* After 30 s, the upstream is queried again. */
     u.servers[0].is_silent = false;
     upstreams_run(&u, 1800);
     assert_true(ask("www.example", 1232) > 0);
@@ -226,7 +226,7 @@ static void old_answers_are_given_when_nobody_answers(void **state)
     upstreams_run(&u, 3700000);
     ask("www.example", 1232);
     upstreams_run(&u, 5000);
-    assert_int_equal(u.reply[3] & DNS_RCODE_MASK, DNS_SERVFAIL); /* too old */
+    assert_int_equal(u.reply[3] & DNS_RCODE_MASK, DNS_SERVFAIL); /* The entry is too old to be served stale. */
 }
 
 static void what_is_too_large_for_the_client_is_truncated(void **state)

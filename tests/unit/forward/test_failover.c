@@ -1,5 +1,5 @@
-/* Names of ours that other clusters have: what they are called there, who is asked, and in what order. On virtual
- * time. */
+/* Tests cross-cluster failover on virtual time: which clusters are queried, in what order, and how names are rewritten
+ * between the local and the remote domain. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stdio.h>
@@ -30,7 +30,7 @@ static struct dns_name name_of(const char *text)
     return name;
 }
 
-/* Server a is dc2, b is dc3, and c is for all that is outside. */
+/* Upstream a serves cluster dc2, b serves dc3, and c is the default route for out-of-zone names. */
 static void begin(void)
 {
     upstreams_init(&u, 3, 64);
@@ -49,14 +49,14 @@ static void begin(void)
     u.own_rcode = DNS_NXDOMAIN;
 }
 
-/* The server has no such name, and says so for a minute. */
+/* Makes the upstream respond with NXDOMAIN and a negative TTL of 60 s. */
 static void forget(struct upstream *s)
 {
     s->rcode = DNS_NXDOMAIN;
     s->soa_minimum_s = 60;
 }
 
-/* The answer that came last, in the words of dig. */
+/* Asserts that the last response, formatted like dig output, contains `part`. */
 static void expect_reply(const char *part)
 {
     struct buf text, reason;
@@ -71,7 +71,8 @@ static void expect_reply(const char *part)
     buf_fini(&reason);
 }
 
-/* With EDNS. Returns the length of an answer that is there at once, which is then the last reply. */
+/* Sends an A query with EDNS. If the response is immediate, stores it as the last response and returns its length.
+ * Returns 0 if the query was forwarded. */
 static size_t ask(const char *name)
 {
     uint8_t packet[DNS_UDP_MAX];
@@ -81,7 +82,7 @@ static size_t ask(const char *name)
     return len;
 }
 
-/* ── order ── */
+/* ── cluster order ── */
 
 static void the_first_cluster_that_has_somebody_answers(void **state)
 {
@@ -89,7 +90,7 @@ static void the_first_cluster_that_has_somebody_answers(void **state)
     forget(&u.servers[0]);
     u.servers[1].ttl_s = 300;
     assert_int_equal(ask("Web.service.local"), 0);
-    assert_memory_equal(u.queries[0].bytes + 2, "\0\0", 2); /* no RD: what it has itself */
+    assert_memory_equal(u.queries[0].bytes + 2, "\0\0", 2); /* RD is clear, to get only the cluster's own data. */
     assert_memory_equal(u.queries[0].bytes + 12, "\3web\7service\5local", 19);
     upstreams_run(&u, 100);
     upstreams_expect(&u, "0 a\n20 b\n40 Web.service.local NOERROR\n");
@@ -97,21 +98,22 @@ static void the_first_cluster_that_has_somebody_answers(void **state)
     expect_reply("no local instance: failover to dc3.service.local");
     assert_int_equal(wire_get16(u.reply + 2), DNS_QR | DNS_AA | DNS_RD | DNS_RA);
     assert_int_equal(wire_get16(u.reply), 0x1234);
-    assert_true(ask("web.service.local") > 0); /* both are known now */
+    assert_true(ask("web.service.local") > 0); /* The responses of both clusters are cached now. */
     expect_reply("web.service.local.\t5\tIN\tA\t10.0.0.1");
     assert_int_equal(wire_get16(u.reply + 2), DNS_QR | DNS_AA | DNS_RD | DNS_RA);
     upstreams_expect(&u, "");
 }
 
-/* Else who prefers IPv6 went to the third cluster while the second one is well. */
+/* NODATA ends the failover. Otherwise, clients that prefer IPv6 would be sent to dc3 although dc2 is healthy. */
 static void a_cluster_with_somebody_answers_for_all_types(void **state)
 {
     begin();
-    u.servers[0].soa_minimum_s = 60; /* the name is there, with other types */
+    u.servers[0].soa_minimum_s = 60; /* NODATA: the name exists, but has no A record. */
     u.servers[1].ttl_s = 60;
     ask("web.service.local");
     upstreams_run(&u, 100);
-    upstreams_expect(&u, "0 a\n20 own\n20 web.service.local NOERROR\n"); /* and not NXDOMAIN, which is for all types */
+    /* The local NXDOMAIN becomes NOERROR, because NXDOMAIN would deny all record types. */
+    upstreams_expect(&u, "0 a\n20 own\n20 web.service.local NOERROR\n");
     expect_reply("no local instance: failover to dc2.service.local");
 }
 
@@ -127,7 +129,8 @@ static void a_cluster_that_says_it_has_nobody_is_passed_over(void **state)
     expect_reply("failover found no instance in: dc2.service.local dc3.service.local)");
 }
 
-/* They are asked with EDNS all the same: its reason is needed. */
+/* Remote clusters are queried with EDNS even if the client does not use it, because failover needs their Extended DNS
+ * Error. */
 static void who_asks_without_edns_gets_none(void **state)
 {
     begin();
@@ -152,7 +155,8 @@ static void what_is_kept_belongs_to_the_name_there(void **state)
     assert_true(ask("web.dc2.service.local") > 0);
     expect_reply("web.dc2.service.local.\t60\tIN\tA\t10.0.0.1");
     assert_int_equal(wire_get16(u.reply + 2) & DNS_RD, DNS_RD);
-    assert_true(ask("web.service.local") > 0); /* as if it were a name outside, where .local is not asked for */
+    /* Without failover, this is an ordinary .local name, which is never forwarded. */
+    assert_true(ask("web.service.local") > 0);
     assert_int_equal(wire_get16(u.reply + 2) & DNS_RCODE_MASK, DNS_NXDOMAIN);
     upstreams_expect(&u, "0 a\n20 web.service.local NOERROR\n");
 }
@@ -169,7 +173,7 @@ static void many_who_ask_are_one_question_for_each_cluster(void **state)
         &u, "0 a\n20 b\n40 web.service.local NOERROR\n40 web.service.local NOERROR\n40 web.service.local NOERROR\n");
 }
 
-/* RFC 7873 section 5.2: from the cache as well. */
+/* Cached responses must include a cookie too (RFC 7873 section 5.2). */
 static void who_sent_a_cookie_gets_one(void **state)
 {
     static const uint8_t sent[] = {0, 10, 0, 8, 'A', 'B', 'C', 'D', 'E', 'F', 'G', 'H'}, address[4] = {192, 0, 2, 9};
@@ -190,7 +194,7 @@ static void who_sent_a_cookie_gets_one(void **state)
     }
 }
 
-/* ── clusters that are gone ── */
+/* ── unreachable clusters ── */
 
 static void a_cluster_that_is_silent_costs_a_second_once(void **state)
 {
@@ -222,7 +226,7 @@ static void a_cluster_that_is_back_is_found_without_anybody_waiting(void **state
     upstreams_expect(&u, "6000 a\n6020 three.service.local NOERROR\n");
 }
 
-/* Nobody has asked since, so nobody knows that it is back. */
+/* The recovery went unnoticed because there were no queries, so an old failure must not exclude the cluster. */
 static void a_cluster_that_was_silent_long_ago_is_waited_for(void **state)
 {
     begin();
@@ -248,14 +252,14 @@ static void an_old_answer_is_nobodys(void **state)
     ask("web.service.local");
     upstreams_run(&u, 6000);
     u.servers[0].is_closed = true;
-    for (int i = 0; i < 2; i++) { /* the second one finds it in the cache */
+    for (int i = 0; i < 2; i++) { /* The second query finds the stale entry in the cache. */
         ask("web.service.local");
         upstreams_run(&u, 100);
         expect_reply("no local instance: failover to dc3.service.local");
     }
     u.elsewhere = NULL;
     assert_true(ask("web.dc2.service.local") > 0);
-    expect_reply("EDE: 3"); /* who wants this cluster and no other has it */
+    expect_reply("EDE: 3"); /* A query that names dc2 explicitly does get the Stale Answer. */
 }
 
 static void if_nobody_has_anybody_the_answer_is_our_own(void **state)
@@ -268,13 +272,14 @@ static void if_nobody_has_anybody_the_answer_is_our_own(void **state)
     assert_int_equal(wire_get16(u.reply + 2), DNS_QR | DNS_AA | DNS_RD | DNS_RA | DNS_NXDOMAIN);
     assert_int_equal(u.n_replies, 1);
     buf_reset(&u.log);
-    assert_true(ask("web.service.local") > 0); /* at once, though others are asked whether they are back */
+    /* The response is immediate; the clusters are retried in the background. */
+    assert_true(ask("web.service.local") > 0);
     expect_reply("failover found no instance in: dc2.service.local (no response) dc3.service.local (no response)");
     assert_non_null(strstr(buf_cstr(&u.log), "own"));
 }
 
-/* A firewall often lets only UDP through. Else a question a second over TCP would turn the cluster off for
- * everybody. */
+/* Firewalls often allow only UDP. If TCP failures counted against a cluster, one TCP query per second would disable it
+ * for all clients. */
 static void a_cluster_without_tcp_is_there_for_all_others(void **state)
 {
     uint8_t packet[DNS_UDP_MAX];
@@ -290,7 +295,7 @@ static void a_cluster_without_tcp_is_there_for_all_others(void **state)
         upstreams_run(&u, 10);
         expect_reply("no local instance: failover to dc2.service.local");
     }
-    u.servers[0].is_silent = true; /* the firewall drops it */
+    u.servers[0].is_silent = true; /* Now the firewall drops TCP instead of rejecting it. */
     for (int i = 0; i < 4; i++) {
         upstreams_ask_packet(&u, "tcp.service.local", packet, upstreams_query("tcp.service.local", DNS_A, 1232, packet),
                              true, 1);
@@ -302,7 +307,7 @@ static void a_cluster_without_tcp_is_there_for_all_others(void **state)
     expect_reply("no local instance: failover to dc2.service.local");
 }
 
-/* ── turns ── */
+/* ── record rotation ── */
 
 static void put_rr(struct wire_writer *w, uint16_t type, const char *rdata, uint16_t len)
 {
@@ -313,7 +318,8 @@ static void put_rr(struct wire_writer *w, uint16_t type, const char *rdata, uint
     wire_write(w, rdata, len);
 }
 
-/* Writes an answer of addresses or SRV records that end with 1, 2, and so on, with that weight. */
+/* Writes a response with `n` A or SRV records and returns its length. Record i has the address 10.0.0.i or the SRV
+ * weight i. */
 static size_t turns_answer(uint16_t type, const uint16_t *priorities, uint16_t n, uint8_t out[512])
 {
     struct wire_writer w = wire_writer(out, 512);
@@ -344,7 +350,7 @@ static void instances_there_take_turns(void **state)
         len = turns_answer(DNS_SRV, priorities, 4, packet);
         forward_rename_turn(packet, len, seed);
         heavy[packet[34]]++;
-        assert_int_equal(packet[len - 6], 3); /* of another priority */
+        assert_int_equal(packet[len - 6], 3); /* The record with priority 2 stays last. */
     }
     for (size_t i = 0; i < 4; i++) {
         assert_in_range(firsts[i], 1350, 1650);
@@ -352,27 +358,28 @@ static void instances_there_take_turns(void **state)
     }
 }
 
-/* ── who waits ── */
+/* ── waiting clients ── */
 
 static void who_goes_away_takes_the_question_along(void **state)
 {
     begin();
     forget(&u.servers[0]);
     ask("web.service.local");
-    upstreams_run(&u, 25); /* with the second cluster */
+    upstreams_run(&u, 25); /* The query to the second cluster is now in flight. */
     forward_forget(u.forward, 0);
     assert_true(forward_is_idle(u.forward));
     assert_int_equal(forward_next_ms(u.forward), UINT64_MAX);
 }
 
-/* Else a denial would be kept for seconds, though nobody has said so. */
+/* If a reload or a registration races with the failover, the client gets TC and retries over TCP. A negative response
+ * would be unfounded, and the client would cache it for seconds. */
 static void who_comes_at_the_wrong_moment_asks_again_by_tcp(void **state)
 {
     begin();
     u.servers[0].ttl_s = 60;
     ask("web.service.local");
     upstreams_run(&u, 5);
-    struct forward_route dc2 = u.o.table.routes[1]; /* a reload gives the clusters other numbers */
+    struct forward_route dc2 = u.o.table.routes[1]; /* Simulate a reload that renumbers the clusters. */
     u.o.table.routes[1] = u.o.table.routes[2];
     u.o.table.routes[2] = dc2;
     u.o.table.routes[1].number = 2;
@@ -383,15 +390,15 @@ static void who_comes_at_the_wrong_moment_asks_again_by_tcp(void **state)
     upstreams_expect(&u, "0 a\n5 a\n25 web.service.local NOERROR truncated\n");
     forget(&u.servers[0]);
     forget(&u.servers[1]);
-    u.has_no_own = true; /* somebody has just been registered here */
+    u.has_no_own = true; /* An instance has just registered locally; its response is not built yet. */
     ask("new.service.local");
     upstreams_run(&u, 100);
     upstreams_expect(&u, "105 b\n125 a\n145 own\n145 new.service.local NOERROR truncated\n");
 }
 
-/* ── names ── */
+/* ── name rewriting ── */
 
-/* SRV records as another server may write them: with pointers wherever names end alike. */
+/* Writes an SRV response that compresses every common name suffix, as other servers may. Returns its length. */
 static size_t srv_answer(uint8_t out[512])
 {
     struct wire_writer w = wire_writer(out, 512);
@@ -400,9 +407,9 @@ static size_t srv_answer(uint8_t out[512])
     put_rr(&w, DNS_SRV, "\0\1\0\1\0\x50\2a1\xc0\x0c", 11);
     wire_write_u16(&w, 0xc00c);
     put_rr(&w, DNS_SRV, "\0\1\0\1\0\x50\3www\7example\0", 19);
-    wire_write_u16(&w, 0xc010); /* service.local */
+    wire_write_u16(&w, 0xc010); /* Pointer to "service.local". */
     put_rr(&w, DNS_SOA, "\2ns\xc0\x10\0\0\0\0\1\0\0\0\2\0\0\0\3\0\0\0\4\0\0\0\5", 26);
-    wire_write_u16(&w, 0xc000 | (35 + 12 + 6)); /* the target */
+    wire_write_u16(&w, 0xc000 | (35 + 12 + 6)); /* Pointer to the first SRV target. */
     put_rr(&w, DNS_A, "\12\0\0\1", 4);
     return (size_t)(w.at - out);
 }
@@ -419,7 +426,7 @@ static void names_there_become_names_here(void **state)
     expect_reply("weB.dc2.service.local.\t60\tIN\tSRV\t1 1 80 www.example.");
     expect_reply("dc2.service.local.\t60\tIN\tSOA\tns.dc2.service.local. . 1 2 3 4 5");
     expect_reply("a1.weB.dc2.service.local.\t60\tIN\tA\t10.0.0.1");
-    /* and one name of them back again */
+    /* Rewrite only the query name back to the original domain. */
     struct dns_name from = name_of("web.dc2.service.local"), to = name_of("web.service.local");
     r = (struct forward_renaming){.from = &from, .to = &to, .is_whole = true, .ttl_max_s = 5};
     uint8_t copy[512];
@@ -444,7 +451,7 @@ static void what_has_no_room_is_left_out(void **state)
         bool is_cut = n > 0 && wire_get16(u.reply + 6) < 2;
         assert_int_equal(n > 0 && (u.reply[2] & DNS_TC >> 8) != 0, is_cut);
     }
-    /* the address needs no TC: who wants it asks */
+    /* Omitting an additional record does not set TC; the client can query for the address. */
     assert_true(forward_rename(&r, packet, len, u.reply, all - 1) > 0);
     assert_int_equal(wire_get16(u.reply + 6), 2);
     assert_int_equal(wire_get16(u.reply + 10), 0);
@@ -455,7 +462,7 @@ static void what_has_no_room_is_left_out(void **state)
 
 static void pointers_that_lead_nowhere_end(void **state)
 {
-    /* itself, behind, a loop, none */
+    /* Invalid owner names: a pointer to itself, a pointer past the end, a loop, and a reserved label type. */
     static const char *const owners[] = {"\xc0\x1f", "\xc0\xff", "\1a\xc0\x1f", "\x80\0"};
     upstreams_init(&u, 1, 4);
     uint8_t packet[512];
@@ -472,7 +479,7 @@ static void pointers_that_lead_nowhere_end(void **state)
     }
 }
 
-/* Else an answer of 64 KB could cost a worker a tenth of a second, each time that it is given. */
+/* Without a limit on pointer chains, a 64 KB response could cost a worker 100 ms each time it is served. */
 static void a_long_chain_of_pointers_is_no_name(void **state)
 {
     upstreams_init(&u, 1, 4);
@@ -483,7 +490,7 @@ static void a_long_chain_of_pointers_is_no_name(void **state)
         struct wire_writer w = wire_writer(packet, sizeof(packet));
         wire_write(&w, "\0\0\x84\0\0\1\0\2\0\0\0\0\1x\0\0\1\0\1\0\xff\0\0\1\0\0\0\0", 12 + 7 + 9);
         wire_write_u16(&w, (uint16_t)(2 * n));
-        for (uint16_t i = 0; i < n; i++) /* each to the one before it */
+        for (uint16_t i = 0; i < n; i++) /* Each pointer refers to the previous one. */
             wire_write_u16(&w, 0xc000 | (i == 0 ? DNS_HEADER_LEN : 30 + 2 * (i - 1)));
         wire_write_u16(&w, 0xc000 | (30 + 2 * (n - 1)));
         put_rr(&w, DNS_A, "\12\0\0\1", 4);
@@ -501,7 +508,7 @@ static void what_cannot_be_read_is_a_failure(void **state)
     size_t len = u.queries[0].len;
     memcpy(packet, u.queries[0].bytes, len);
     packet[2] |= DNS_QR >> 8;
-    packet[7] = 1; /* an answer that is not there */
+    packet[7] = 1; /* ANCOUNT is 1, but the answer record is missing. */
     upstreams_forge(&u, &u.queries[0], packet, len);
     upstreams_run(&u, 50);
     assert_int_equal(u.n_replies, 1);

@@ -1,4 +1,4 @@
-/* Forwarding on virtual time: whom a question goes to, and when; who gets the answer; how many may ask. */
+/* Tests forwarding on virtual time: upstream selection, retries, query coalescing, client quotas and routes. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stdio.h>
@@ -24,13 +24,13 @@ static int rcode(const uint8_t *packet)
     return packet[3] & DNS_RCODE_MASK;
 }
 
-/* The EDE of an answer that ends with one; -1: there is none. */
+/* Returns the Extended DNS Error code at the end of a response, or -1 if there is none. */
 static int ede(const uint8_t *packet, size_t len)
 {
     return len > 6 && wire_get16(packet + len - 6) == DNS_OPTION_EDE ? wire_get16(packet + len - 2) : -1;
 }
 
-/* ── failover ── */
+/* ── upstream selection and failover ── */
 
 static void the_first_question_tells_how_two_servers_do(void **state)
 {
@@ -39,7 +39,7 @@ static void the_first_question_tells_how_two_servers_do(void **state)
     assert_int_equal(upstreams_ask(&u, "www", 1), 0);
     upstreams_run(&u, 50);
     upstreams_expect(&u, "0 a\n0 b\n5 www NOERROR\n");
-    upstreams_ask(&u, "ftp", 1); /* b is best; nobody knows c */
+    upstreams_ask(&u, "ftp", 1); /* Upstream b is the fastest so far; c has not been measured yet. */
     upstreams_run(&u, 50);
     upstreams_expect(&u, "50 b\n50 c\n55 ftp NOERROR\n");
     upstreams_ask(&u, "ftp", 1);
@@ -68,7 +68,7 @@ static void names_that_nobody_answers_for_are_not_the_servers_fault(void **state
     upstreams_ask(&u, "one", 1);
     upstreams_run(&u, 100);
     u.is_quiet = true;
-    for (int i = 0; i < 100; i++) { /* one in two is never answered */
+    for (int i = 0; i < 100; i++) { /* Every second query gets no response. */
         char name[16];
         snprintf(name, sizeof(name), "n%d", i);
         u.servers[0].is_silent = u.servers[1].is_silent = i % 2 == 0;
@@ -78,19 +78,20 @@ static void names_that_nobody_answers_for_are_not_the_servers_fault(void **state
     assert_int_equal(forward_health(u.forward, 0).silent, 0);
 }
 
-/* It is only asked beside the best one, which answers before anybody could miss it. */
+/* A backup upstream is only queried in parallel with the best one, which responds long before the timeout. The backup's
+ * timeouts must be counted anyway. */
 static void a_dead_spare_is_seen_before_it_is_needed(void **state)
 {
     upstreams_init(&u, 3, 64);
     u.is_quiet = u.servers[1].is_silent = true;
-    u.servers[2].delay_ms = 150; /* slow, but well */
+    u.servers[2].delay_ms = 150; /* Slow but healthy. */
     for (int i = 0; i < 1200; i++) {
         char name[16];
         snprintf(name, sizeof(name), "n%d", i);
         upstreams_ask(&u, name, 1);
         upstreams_run(&u, 50);
     }
-    assert_in_range(forward_health(u.forward, 1).silent, 4, 10); /* it rests longer each time */
+    assert_in_range(forward_health(u.forward, 1).silent, 4, 10); /* Backoff limits the number of attempts. */
     assert_int_equal(forward_health(u.forward, 1).rtt_us, 0);
     assert_int_equal(forward_health(u.forward, 2).silent, 0);
     assert_in_range(forward_health(u.forward, 2).rtt_us, 149000, 200000);
@@ -154,7 +155,7 @@ static void a_server_without_tcp_is_asked_over_udp(void **state)
     upstreams_expect(&u, "0 a+tcp\n20 a+tcp\n40 a+tcp\n60 a+tcp\n80 tcp SERVFAIL\n90 a\n110 udp NOERROR\n");
 }
 
-/* 10 names a millisecond that nobody has asked for before. */
+/* Queries 10 new names per millisecond for 500 ms, and asserts that each query completes within `timeout_ms`. */
 static void flood(struct upstream how, uint32_t timeout_ms)
 {
     size_t waiting[500] = {0};
@@ -185,7 +186,7 @@ static void a_flood_that_nobody_answers_fails_in_its_time(void **state)
 static void who_cannot_be_reached_is_left_alone_for_a_moment(void **state)
 {
     flood((struct upstream){.is_closed = true}, 200);
-    assert_in_range(u.n_queries, 5, 250); /* of 5000 questions */
+    assert_in_range(u.n_queries, 5, 250); /* The clients sent 5000 queries. */
     upstreams_run(&u, 100);
     u.servers[0] = (struct upstream){0};
     upstreams_ask(&u, "www", 1);
@@ -193,7 +194,7 @@ static void who_cannot_be_reached_is_left_alone_for_a_moment(void **state)
     assert_int_equal(rcode(u.reply), DNS_NOERROR);
 }
 
-/* Names of ours have their turn between. */
+/* Timeouts are handled in small batches, so that the worker can answer queries for local names in between. */
 static void many_that_fail_at_once_are_told_by_and_by(void **state)
 {
     upstreams_init(&u, 1, 4096);
@@ -240,7 +241,7 @@ static void who_cannot_help_sends_on_to_the_next_and_the_last_word_is_passed_on(
     assert_int_equal(rcode(u.reply), DNS_NXDOMAIN);
 }
 
-/* As unbound does with who may not ask it, and servers that know no EDNS. */
+/* Unbound sends header-only errors to clients that it refuses. So do servers that do not support EDNS. */
 static void an_error_without_the_question_is_an_answer(void **state)
 {
     static const struct {
@@ -256,20 +257,20 @@ static void an_error_without_the_question_is_an_answer(void **state)
         upstreams_run(&u, 10);
         assert_int_equal(u.n_replies, i + 1);
         assert_int_equal(rcode(u.reply), cases[i].rcode);
-        assert_int_equal(wire_get16(u.reply + 10), cases[i].n_opts); /* RFC 6891 section 7 */
+        assert_int_equal(wire_get16(u.reply + 10), cases[i].n_opts); /* FORMERR has no OPT (RFC 6891 section 7). */
     }
     buf_reset(&u.log);
     u.servers[1] = (struct upstream){.delay_ms = 1};
     upstreams_ask(&u, "www", 1);
     upstreams_run(&u, 10);
     upstreams_expect(&u, "40 a\n41 b\n42 www NOERROR\n");
-    u.servers[1].is_bare = true; /* no error: forged */
+    u.servers[1].is_bare = true; /* A header-only NOERROR is treated as spoofed and ignored. */
     upstreams_ask(&u, "ftp", 1);
     upstreams_run(&u, 10);
     assert_int_equal(u.n_replies, 5);
 }
 
-/* ── who waits ── */
+/* ── waiting clients ── */
 
 static void one_question_of_many_is_one_query(void **state)
 {
@@ -282,7 +283,8 @@ static void one_question_of_many_is_one_query(void **state)
     assert_int_equal(upstreams_count(&forward_counters(u.forward)->merged), 9);
 }
 
-/* RFC 5452 section 5: else a client could choose how many answers there are to guess. */
+/* Otherwise an attacker could vary the case to create many outstanding queries for one name, which enables a birthday
+ * attack (RFC 5452 section 5). */
 static void a_name_in_all_its_spellings_is_one_query_and_all_get_theirs_back(void **state)
 {
     upstreams_init(&u, 1, 128);
@@ -294,7 +296,7 @@ static void a_name_in_all_its_spellings_is_one_query_and_all_get_theirs_back(voi
         assert_int_equal(upstreams_ask(&u, name, 1), 0);
     }
     upstreams_run(&u, 100);
-    assert_int_equal(u.n_replies, 64); /* each of which was looked at */
+    assert_int_equal(u.n_replies, 64); /* The fixture verified the letter case of each response. */
     assert_int_equal(u.n_queries, 1);
 }
 
@@ -335,7 +337,7 @@ static void while_many_wait_nobody_waits_for_long(void **state)
 {
     upstreams_init(&u, 1, 64);
     u.is_quiet = u.servers[0].is_silent = true;
-    for (uint64_t i = 0; i < 60; i++) { /* a client each */
+    for (uint64_t i = 0; i < 60; i++) { /* Each query comes from a different client. */
         char name[16];
         snprintf(name, sizeof(name), "n%u", (unsigned)i);
         assert_int_equal(upstreams_ask(&u, name, i), 0);
@@ -346,7 +348,7 @@ static void while_many_wait_nobody_waits_for_long(void **state)
     assert_int_equal(u.n_replies, 60);
 }
 
-/* Each of them takes a socket. */
+/* Each TCP query occupies an upstream socket. */
 static void many_questions_over_tcp_leave_room_for_udp(void **state)
 {
     upstreams_init(&u, 1, 4096);
@@ -370,7 +372,7 @@ static size_t ask_over_tcp(const char *name, uint64_t client)
     return upstreams_ask_packet(&u, name, packet, upstreams_query(name, DNS_A, 0, packet), true, client);
 }
 
-/* Where clients come by TCP alone. */
+/* Upstream selection must also adapt when all clients use TCP. */
 static void who_is_silent_over_tcp_comes_last_there(void **state)
 {
     upstreams_init(&u, 2, 256);
@@ -454,7 +456,7 @@ static void nothing_is_allocated_for_a_question(void **state)
 {
     upstreams_init(&u, 2, 1000);
     u.is_quiet = true;
-    for (int i = 0; i < 100; i++) { /* the maps grow */
+    for (int i = 0; i < 100; i++) { /* Warm up, so that the hash tables reach their final size. */
         char name[16];
         snprintf(name, sizeof(name), "n%d", i);
         upstreams_ask(&u, name, 1);
@@ -471,7 +473,8 @@ static void nothing_is_allocated_for_a_question(void **state)
 static void without_memory_there_is_no_forwarder_and_no_leak(void **state)
 {
     upstreams_init(&u, 1, 4);
-    const struct forward_hooks *hooks = (const void *)u.forward; /* its copy comes first */
+    /* The callback table is the first member of struct forward. */
+    const struct forward_hooks *hooks = (const void *)u.forward;
     long live = heap_live();
     for (unsigned n = 0;; n++) {
         struct forward *f;

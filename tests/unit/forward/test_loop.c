@@ -1,4 +1,4 @@
-/* Upstreams that ask this server what it asks them. */
+/* Tests the detection of forwarding loops, in which an upstream forwards our queries back to this server. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stdlib.h>
@@ -27,7 +27,7 @@ static void begin(void)
     n_turned = 0;
 }
 
-/* Server a has no upstream but us. */
+/* Advances time by `ms` while upstream a forwards every query back to this server. */
 static void run_in_circles(uint64_t ms)
 {
     uint8_t packet[DNS_UDP_MAX];
@@ -56,7 +56,7 @@ static void who_asks_us_in_turn_is_not_asked_any_more(void **state)
     upstreams_ask(&u, "two", 1);
     run_in_circles(100);
     upstreams_expect(&u, "4100 b\n4120 two NOERROR\n");
-    u.o.table.routes[0].servers = 1; /* nobody else; and it is forgotten */
+    u.o.table.routes[0].servers = 1; /* Leave only upstream a. Reconfiguring also clears its loop state. */
     forward_configure(u.forward, &u.o, u.now_ms);
     upstreams_ask(&u, "three", 1);
     run_in_circles(4100);
@@ -67,7 +67,7 @@ static void who_asks_us_in_turn_is_not_asked_any_more(void **state)
     upstreams_expect(&u, "");
 }
 
-/* It asks others, too: as dnsmasq does with several servers. */
+/* A looping upstream may also forward to working servers, as dnsmasq does when it has several. */
 static void who_was_of_help_is_asked_if_nobody_else_is_left(void **state)
 {
     begin();
@@ -101,7 +101,7 @@ static void who_does_not_any_more_is_asked_again(void **state)
     assert_int_equal(upstreams_ask(&u, "three", 1), 0);
 }
 
-/* It may ask us for what is not in its domain. */
+/* A per-domain upstream may legitimately forward names outside its domain to this server. */
 static void who_has_a_domain_is_not_suspected(void **state)
 {
     begin();

@@ -1,4 +1,5 @@
-/* Answers that nobody sent for, RFC 5452: what must be guessed, and how often one may. */
+/* Tests resistance to spoofed responses (RFC 5452): which fields an attacker must guess, and how many guesses are
+ * allowed. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stdio.h>
@@ -18,7 +19,7 @@ static int finish(void **state)
     return 0;
 }
 
-/* Asks for `name` at a server that takes its time, and returns the query that went out. */
+/* Sets up an upstream with a delay of 100 ms and queries `name`. Returns the query that the forwarder sent. */
 static const struct upstream_query *begin(const char *name, bool has_random_case)
 {
     upstreams_init(&u, 1, 64);
@@ -58,7 +59,7 @@ static void only_the_answer_to_the_question_is_believed(void **state)
     assert_int_equal(upstreams_count(&forward_counters(u.forward)->strays), 15);
     upstreams_forge(&u, q, good, len);
     assert_int_equal(u.n_replies, 1);
-    upstreams_forge(&u, q, good, len); /* once */
+    upstreams_forge(&u, q, good, len); /* A duplicate is ignored. */
     assert_int_equal(u.n_replies, 1);
 }
 
@@ -68,7 +69,8 @@ static void the_case_of_the_name_must_be_right_where_it_is_random(void **state)
     uint8_t asked[512], good[512], bad[512];
     size_t len = make_answer(q, good);
     upstreams_query("www.a-long-name.example", DNS_A, 0, asked);
-    assert_memory_not_equal(good + 12, asked + 12, len - 12); /* one in half a million that it is */
+    /* The randomized case equals the original with a probability of only 1 in 500,000. */
+    assert_memory_not_equal(good + 12, asked + 12, len - 12);
     memcpy(bad, good, len);
     memcpy(bad + 12, asked + 12, len - 12);
     upstreams_forge(&u, q, bad, len);
@@ -89,7 +91,8 @@ static void a_server_may_change_the_case_where_it_is_not(void **state)
     assert_memory_equal(u.reply + 12, asked + 12, len - 12);
 }
 
-/* All ids, from the right address to the right port: the right one is among them, and comes too late. */
+/* The attacker knows the address and port and tries every ID. The forwarder switches to TCP before the correct ID
+ * arrives. */
 static void whoever_tries_all_ids_fails_and_the_answer_comes_over_tcp(void **state)
 {
     unsigned hits = 0;
@@ -110,7 +113,7 @@ static void whoever_tries_all_ids_fails_and_the_answer_comes_over_tcp(void **sta
         }
         upstreams_fini(&u);
     }
-    assert_in_range(hits, 0, 1); /* 50 times 16 of 65536 */
+    assert_in_range(hits, 0, 1); /* Each of the 50 attacks succeeds with probability 16/65536. */
     begin("www.example", false);
 }
 
@@ -118,10 +121,10 @@ static void late_answers_are_no_attack(void **state)
 {
     upstreams_init(&u, 2, 64);
     u.is_quiet = true;
-    u.servers[1].delay_ms = 300; /* always second */
+    u.servers[1].delay_ms = 300; /* Upstream b always responds after a. */
     for (int i = 0; i < 300; i++) {
         upstreams_ask(&u, "www", 1);
-        upstreams_run(&u, 10001); /* b is asked, too */
+        upstreams_run(&u, 10001); /* After this pause, b is again queried in parallel with a. */
     }
     assert_int_equal(u.n_replies, 300);
     assert_true(upstreams_count(&forward_counters(u.forward)->sent) > 500);
@@ -171,7 +174,7 @@ static void ids_and_ports_are_used_evenly_and_ports_not_for_long(void **state)
     }
     for (int i = 0; i < 16; i++)
         assert_in_range(by_high[i], 400, 600);
-    assert_true(u.n_opened >= 8 * 168 / 11); /* 168 s, 10 s each, 8 at a time */
+    assert_true(u.n_opened >= 8 * 168 / 11); /* The test runs 168 s; each of 8 sockets lasts about 10 s. */
     assert_in_range(u.n_open, 2, 8);
 }
 

@@ -20,7 +20,7 @@ static void note(struct upstreams *u, const char *what, const char *more)
         buf_printf(&u->log, "%u %s%s\n", (unsigned)(u->now_ms - u->start_ms), what, more);
 }
 
-/* ── hooks ── */
+/* ── forwarder callbacks ── */
 
 static bool on_open(void *arg, uint32_t path, const struct forward_server *to, bool is_tcp)
 {
@@ -69,7 +69,7 @@ static void on_reply(void *arg, uint32_t waiter, uint8_t *packet, size_t len)
     snprintf(text, sizeof(text), "%s %s%s", waiter < 64 ? u->asked[waiter] : "?", rcodes[packet[3] & 15],
              (packet[2] & 2) != 0 ? " truncated" : "");
     note(u, text, "");
-    if (waiter < 64 && u->asked[waiter][0] != '\0') { /* as it was spelled */
+    if (waiter < 64 && u->asked[waiter][0] != '\0') { /* The response must preserve the query's case. */
         assert_int_equal(dns_name_parse(u->asked[waiter], &name, NULL), 0);
         assert_memory_equal(packet + DNS_HEADER_LEN, name.wire, name.len);
     }
@@ -92,7 +92,7 @@ static uint64_t on_draw(void *arg)
     return rng_u64(&((struct upstreams *)arg)->rng);
 }
 
-/* ── world ── */
+/* ── setup and client queries ── */
 
 void upstreams_init(struct upstreams *u, size_t n, uint32_t outstanding)
 {
@@ -169,13 +169,13 @@ size_t upstreams_ask(struct upstreams *u, const char *name, uint64_t client)
     return upstreams_ask_packet(u, name, packet, upstreams_query(name, DNS_A, 0, packet), false, client);
 }
 
-/* ── time ── */
+/* ── upstream responses and virtual time ── */
 
 void upstreams_forge(struct upstreams *u, const struct upstream_query *to, const uint8_t *packet, size_t len)
 {
-    static uint8_t buffer[DNS_TCP_MAX]; /* its own: the forwarder may write to it */
+    static uint8_t buffer[DNS_TCP_MAX]; /* A copy, because the forwarder may modify the packet. */
     if (!u->paths[to->path].is_open || u->paths[to->path].serial != to->serial)
-        return; /* the kernel drops it */
+        return; /* The socket has been closed, so the kernel would drop the packet. */
     memcpy(buffer, packet, len);
     forward_receive(u->forward, to->path, buffer, len, u->now_ms);
 }
@@ -190,7 +190,7 @@ static void put_record(struct wire_writer *w, uint16_t type, uint32_t ttl_s, con
     wire_write(w, rdata, len);
 }
 
-/* The records between the question and the query's OPT; returns the length of all. */
+/* Writes the upstream's records after the question, followed by the query's OPT record. Returns the message length. */
 static size_t put_records(const struct upstream *s, const struct upstream_query *q, uint8_t *packet)
 {
     uint8_t soa[22] = {0};

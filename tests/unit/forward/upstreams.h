@@ -1,10 +1,9 @@
-/* Upstreams on virtual time, for tests of forward/forward.h: what is sent reaches servers that answer after a while, or
- * refuse, or are silent; everything that happens is a line of text.
+/* Fake upstreams on virtual time, for tests of forward/forward.h. Each upstream responds after a delay, refuses the
+ * connection or drops the query. Every event is logged as a line that starts with the time in milliseconds:
  *
- *     0 a              a query left for server a (b+tcp: over TCP)
- *     20 www NOERROR   who asked for www got this
- *     0 own            the server's own answer was taken, which has nobody
- */
+ *     0 a              a query was sent to upstream a ("a+tcp" if over TCP)
+ *     20 www NOERROR   the client that queried www received this RCODE
+ *     0 own            failover used the local response, which contains no instances */
 #ifndef TESTS_UNIT_FORWARD_UPSTREAMS_H
 #define TESTS_UNIT_FORWARD_UPSTREAMS_H
 
@@ -15,27 +14,27 @@
 #include "forward/forward.h"
 
 #define UPSTREAMS      3
-#define UPSTREAM_SENDS 8192 /* queries that have left, at most */
+#define UPSTREAM_SENDS 8192 /* Maximum number of upstream queries per test. */
 
 struct upstream {
-    bool is_silent, is_closed; /* closed: the kernel says that nobody listens */
-    bool has_no_tcp;           /* closed for TCP alone */
+    bool is_silent, is_closed; /* The upstream drops queries; its port is closed. */
+    bool has_no_tcp;           /* Only the TCP port is closed. */
     uint32_t delay_ms;
     uint16_t rcode;
-    bool is_double; /* its answers come twice */
-    bool is_bare;   /* the header is all that it sends */
-    size_t padding; /* bytes more in its answers */
-    bool is_upper;  /* gives names back in upper case */
+    bool is_double; /* Sends each response twice. */
+    bool is_bare;   /* Responses consist of only the DNS header. */
+    size_t padding; /* Number of zero bytes appended to each response. */
+    bool is_upper;  /* Returns the query name in upper case. */
     bool is_truncated;
-    uint32_t ttl_s;         /* of an address in the answer; 0: there is none */
-    bool is_alias;          /* it leads to "cdn.example", and there is no more */
-    uint32_t soa_minimum_s; /* of the SOA, where that is not 0 */
-    size_t n_records;       /* more addresses */
-    bool has_nobody;        /* it says so in an EDE */
+    uint32_t ttl_s;         /* TTL of the answer records, or 0 for an empty answer section. */
+    bool is_alias;          /* Answers with only a CNAME to "cdn.example". */
+    uint32_t soa_minimum_s; /* If nonzero, sends a negative response with this SOA MINIMUM. */
+    size_t n_records;       /* Number of answer records in addition to the first. */
+    bool has_nobody;        /* Adds the EDE that means "no instances available". */
 };
 
 struct upstream_query {
-    uint64_t at_ms; /* when its answer comes; UINT64_MAX: it has, or never will */
+    uint64_t at_ms; /* Time at which the response is due, or UINT64_MAX if none is pending. */
     uint32_t path, serial;
     uint8_t server;
     uint16_t len;
@@ -57,30 +56,30 @@ struct upstreams {
     size_t n_queries;
     size_t n_opened, n_open, n_replies;
     struct buf log;
-    uint8_t reply[DNS_TCP_MAX]; /* the last one */
+    uint8_t reply[DNS_TCP_MAX]; /* The last response sent to a client. */
     size_t reply_len;
-    char asked[64][32];                /* by waiter, where there are so few */
-    bool is_quiet;                     /* nothing is logged */
-    uint16_t own_rcode;                /* of the server's own answer */
-    bool has_no_own;                   /* it is not built yet */
-    struct cookie_client client;       /* the next questions get cookies, if they have one */
-    const struct elsewhere *elsewhere; /* the next questions are for names of ours that nobody here can serve */
+    char asked[64][32];                /* Query names of the first 64 waiter slots. */
+    bool is_quiet;                     /* Disables the event log. */
+    uint16_t own_rcode;                /* RCODE of the local response during failover. */
+    bool has_no_own;                   /* Simulates a local response that is not built yet. */
+    struct cookie_client client;       /* Cookie secrets and client address for subsequent queries. */
+    const struct elsewhere *elsewhere; /* If set, subsequent queries fail over to these clusters. */
 };
 
-/* All questions go to the first `n` servers, which are a, b and c. */
+/* Creates a forwarder whose default route uses the first `n` of the upstreams a, b and c. */
 void upstreams_init(struct upstreams *u, size_t n, uint32_t outstanding);
 void upstreams_fini(struct upstreams *u);
-/* Asks for the address of `name`, a label or more; returns what forward_ask does. */
+/* Submits an A query for `name` and returns the result of forward_ask(). */
 size_t upstreams_ask(struct upstreams *u, const char *name, uint64_t client);
 size_t upstreams_ask_packet(struct upstreams *u, const char *name, uint8_t *packet, size_t len, bool is_tcp,
                             uint64_t client);
-/* Makes a query with an OPT if udp_size is not 0; returns its length. */
+/* Builds a query and returns its length. Adds an OPT record unless `udp_size` is 0. */
 size_t upstreams_query(const char *name, uint16_t type, uint16_t udp_size, uint8_t out[512]);
-/* Lets `ms` go by. */
+/* Advances virtual time by `ms`, delivering responses and running timers. */
 void upstreams_run(struct upstreams *u, uint64_t ms);
-/* Fails the test unless this is what happened since the last call. */
+/* Asserts that the event log equals `lines`, then clears the log. */
 void upstreams_expect(struct upstreams *u, const char *lines);
-/* Gives a packet to the path of a query. */
+/* Delivers `packet` to the socket from which the query `to` was sent. */
 void upstreams_forge(struct upstreams *u, const struct upstream_query *to, const uint8_t *packet, size_t len);
 uint64_t upstreams_count(_Atomic const uint64_t *counter);
 

@@ -108,5 +108,5 @@ unsigned bench_open_fds(void)
     while (readdir(d) != NULL)
         n++;
     closedir(d);
-    return n - 3; /* ".", "..", and the directory's own */
+    return n - 3; /* Exclude ".", ".." and the descriptor opened by opendir(). */
 }

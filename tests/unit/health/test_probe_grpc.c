@@ -1,5 +1,5 @@
-/* grpc probes where a real server of gRPC is no help: silence, other protocols, and what is wrong on this side. The
- * rest: tests/system/health/test_grpc_checks.py. */
+/* Tests gRPC probes in cases that a real gRPC server cannot produce: no response, other protocols and local errors. The
+ * other cases are in tests/system/health/test_grpc_checks.py. */
 #include <arpa/inet.h>
 #include <setjmp.h>
 #include <stdarg.h>
@@ -43,7 +43,7 @@ static const struct check_spec spec = {.type = CHECK_GRPC, .host = "", .path = "
 static void silence_is_a_timeout(void **state)
 {
     struct fixture *f = *state;
-    grpc_target_stop(f->target, true); /* the kernel connects, nobody speaks */
+    grpc_target_stop(f->target, true); /* The TCP handshake completes, but the server sends nothing. */
     struct check_spec s = spec;
     s.timeout_ms = 100;
     bench_expect(&f->bench, s, CHECK_CRITICAL, "timeout after 100ms");
@@ -56,7 +56,7 @@ static void an_empty_answer_is_no_health(void **state)
     bench_expect(&f->bench, spec, CHECK_CRITICAL, "expected exactly one gRPC response message");
 }
 
-struct guest { /* says one thing to who connects */
+struct guest { /* Sends fixed bytes to the client that connects. */
     const char *words;
     size_t len;
     int fd;
@@ -95,7 +95,7 @@ static void a_web_server_is_told_apart(void **state)
     expect_of_guest(*state, words, sizeof(words) - 1, "the server does not support HTTP/2");
 }
 
-/* SETTINGS and GOAWAY in one piece, as from a server that is ending when it is asked. */
+/* A server that is shutting down may send SETTINGS and GOAWAY in one segment. */
 static void a_greeting_may_be_a_goodbye(void **state)
 {
     static const char words[] = "\0\0\0\4\0\0\0\0\0"
@@ -103,13 +103,13 @@ static void a_greeting_may_be_a_goodbye(void **state)
     expect_of_guest(*state, words, sizeof(words) - 1, "the gRPC server is shutting down");
 }
 
-/* Our own lack of descriptors must not take an instance out of service. */
+/* Running out of file descriptors locally must not mark an instance unhealthy. */
 static void no_descriptors_is_no_result(void **state)
 {
     struct fixture *f = *state;
     struct rlimit files, none;
-    bench_expect(&f->bench, spec, CHECK_CRITICAL,
-                 "expected exactly one gRPC response message"); /* what is opened once is open */
+    /* Warm up, so that lazily opened descriptors exist before the limit is lowered. */
+    bench_expect(&f->bench, spec, CHECK_CRITICAL, "expected exactly one gRPC response message");
     assert_int_equal(getrlimit(RLIMIT_NOFILE, &files), 0);
     none = (struct rlimit){.rlim_cur = 0, .rlim_max = files.rlim_max};
     assert_int_equal(setrlimit(RLIMIT_NOFILE, &none), 0);

@@ -1,4 +1,4 @@
-/* http, https and tcp probes against real little servers on loopback. */
+/* Tests HTTP, HTTPS and TCP probes against small servers on the loopback interface. */
 #include "config.h" /* _GNU_SOURCE */
 
 #include <arpa/inet.h>
@@ -57,7 +57,7 @@ static struct check_spec tcp(uint16_t port)
     return (struct check_spec){.type = CHECK_TCP, .host = "", .path = "", .port = port};
 }
 
-/* A port of 127.0.0.1 where nobody listens (any more). */
+/* Returns a port on 127.0.0.1 that has no listener. */
 static uint16_t closed_port(struct fixture *f)
 {
     struct http_target *t = http_target_new(f->bench.loop, AF_INET);
@@ -75,7 +75,7 @@ static void http_200_passes(void **state)
 static void http_asks_as_documented(void **state)
 {
     struct fixture *f = *state;
-    setenv("http_proxy", "http://127.0.0.1:1", 1); /* must not be used */
+    setenv("http_proxy", "http://127.0.0.1:1", 1); /* Probes must ignore the proxy. */
     bench_expect(&f->bench, http("/ok"), CHECK_PASSING, "HTTP 200");
     unsetenv("http_proxy");
     char expected[128];
@@ -149,7 +149,7 @@ static void http_connections_are_kept(void **state)
     assert_int_equal(http_target_connections(f->target), 1);
 }
 
-/* Each in its place, and the place keeps the connection. */
+/* A target always maps to the same libcurl shard, which keeps the connection open. */
 static void http_connections_to_many_targets_are_kept(void **state)
 {
     struct fixture *f = *state;
@@ -167,7 +167,7 @@ static void http_connections_to_many_targets_are_kept(void **state)
     }
 }
 
-/* The server may close a kept connection at any time: that is not a failure of its health. */
+/* The server may close a keep-alive connection at any time. That must not fail the health check. */
 static void http_kept_connection_that_died_is_replaced(void **state)
 {
     struct fixture *f = *state;
@@ -198,7 +198,7 @@ static void http_over_ipv6(void **state)
     f->bench.desc->port = http_target_port(t6);
     bench_expect(&f->bench, http("/ok"), CHECK_PASSING, "HTTP 200");
     bench_expect(&f->bench, tcp(0), CHECK_PASSING, "connected");
-    struct check_spec s = http("/ok"); /* the same as a host of the check */
+    struct check_spec s = http("/ok"); /* Now set the IPv6 address in the check itself. */
     s.host = "::1";
     bench_expect(&f->bench, s, CHECK_PASSING, "HTTP 200");
     http_target_free(t6);
@@ -208,12 +208,13 @@ static void tcp_connects(void **state)
 {
     struct fixture *f = *state;
     bench_expect(&f->bench, tcp(0), CHECK_PASSING, "connected");
-    bench_expect(&f->bench, http("/ok"), CHECK_PASSING, "HTTP 200"); /* not over the connection of the tcp probe */
+    /* The HTTP probe must not reuse the TCP probe's connection. */
+    bench_expect(&f->bench, http("/ok"), CHECK_PASSING, "HTTP 200");
     assert_int_equal(http_target_connections(f->target), 2);
     bench_expect(&f->bench, tcp(closed_port(f)), CHECK_CRITICAL, "connection refused");
 }
 
-/* A listener whose backlog is full answers no SYN, as a host behind a firewall. */
+/* A listener with a full backlog ignores SYN packets, like a host behind a firewall. */
 static void tcp_without_answer_is_a_timeout(void **state)
 {
     struct fixture *f = *state;
@@ -235,11 +236,12 @@ static void tcp_without_answer_is_a_timeout(void **state)
     close(fd);
 }
 
-/* Our own lack of descriptors must not take an instance out of service. */
+/* Running out of file descriptors locally must not mark an instance unhealthy. */
 static void no_descriptors_is_no_result(void **state)
 {
     struct fixture *f = *state;
-    bench_expect(&f->bench, tcp(0), CHECK_PASSING, "connected"); /* what is opened once is open */
+    /* Warm up, so that lazily opened descriptors exist before the limit is lowered. */
+    bench_expect(&f->bench, tcp(0), CHECK_PASSING, "connected");
     struct rlimit files, none;
     assert_int_equal(getrlimit(RLIMIT_NOFILE, &files), 0);
     none = (struct rlimit){.rlim_cur = 0, .rlim_max = files.rlim_max};
@@ -257,10 +259,10 @@ static void prober_free_cancels(void **state)
     bench_start(&f->bench, http("/huge"));
     bench_start(&f->bench, tcp(0));
     ev_run(f->bench.loop, EVRUN_NOWAIT);
-    /* teardown frees; the sanitizers look */
+    /* Teardown frees the running probes; the sanitizers catch errors. */
 }
 
-/* ── host names: the resolver is replaced by one that knows only one name, or answers when the test says so ── */
+/* ── host names: a fake getaddrinfo() resolves only here.test, and blocks on slow.test until released ── */
 
 static sem_t may_answer;
 
@@ -311,8 +313,8 @@ static unsigned count_threads(void)
     return (unsigned)tasks.st_nlink - 2;
 }
 
-/* A name server that does not answer must neither hold up the loop nor the end of the probe: there is one, though the
- * resolver is still at it. */
+/* An unresponsive name server must not block the event loop. The probe times out while the resolver thread is still
+ * running. */
 static void slow_resolver_does_not_block(void **state)
 {
     struct fixture *f = *state;
@@ -323,11 +325,11 @@ static void slow_resolver_does_not_block(void **state)
     bench_expect(&f->bench, s, CHECK_CRITICAL, "timeout after 100ms");
     assert_int_equal(count_threads(), before + 1);
     sem_post(&may_answer);
-    while (count_threads() > before) /* or the process would look for leaks too early */
+    while (count_threads() > before) /* Wait for the resolver thread, or the leak check runs too early. */
         sched_yield();
 }
 
-/* Those that the resolver is still at are no business of who has an address. */
+/* The number of hung lookups is limited. Reaching the limit does not affect probes of IP addresses. */
 static void names_are_not_looked_up_in_vain_for_ever(void **state)
 {
     struct fixture *f = *state;
@@ -363,7 +365,7 @@ static bool run(const char *command)
     return rc == 0;
 }
 
-/* openssl's own little web server with a certificate for 127.0.0.1. */
+/* Starts `openssl s_server` with a self-signed certificate for 127.0.0.1. Returns false on failure. */
 static bool tls_start(struct tls_server *s)
 {
     strcpy(s->dir, "/tmp/rollcall-test-XXXXXX");
@@ -414,7 +416,7 @@ static void https_verifies_the_certificate(void **state)
     struct tls_server server = {.pid = 0};
     if (!tls_start(&server)) {
         tls_stop(&server);
-        skip(); /* no openssl here */
+        skip(); /* The openssl program is not available. */
     }
     struct check_spec s = {.type = CHECK_HTTPS, .host = "", .path = "/"};
     struct probe_bench strangers, friends;
@@ -426,14 +428,15 @@ static void https_verifies_the_certificate(void **state)
     struct check_spec trusting = s;
     trusting.is_insecure = true;
     bench_expect(&strangers, trusting, CHECK_PASSING, "HTTP 200");
-    r = bench_probe(&strangers, s); /* not over the connection of the trusting one */
+    r = bench_probe(&strangers, s); /* Must not reuse the unverified connection. */
     assert_int_equal(r->status, CHECK_CRITICAL);
     bench_fini(&strangers);
 
     bench_init(&friends, (struct prober_options){.ca_file = server.cert});
     friends.desc->port = server.port;
     bench_expect(&friends, s, CHECK_PASSING, "HTTP 200");
-    r = bench_probe(&friends, at_host(s, "here.test")); /* a good certificate of somebody else */
+    /* The certificate is trusted, but the host name does not match. */
+    r = bench_probe(&friends, at_host(s, "here.test"));
     assert_int_equal(r->status, CHECK_CRITICAL);
     assert_non_null(strstr(r->output, "here.test"));
     bench_fini(&friends);

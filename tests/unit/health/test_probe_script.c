@@ -1,4 +1,4 @@
-/* Checks by scripts: what they are given, how they end, and that nothing of them is left. */
+/* Tests script checks: arguments and environment, exit status and timeouts, and the cleanup of child processes. */
 #include "config.h" /* _GNU_SOURCE */
 
 #include <errno.h>
@@ -22,7 +22,7 @@
 
 #define SCRIPTS_MAX 8
 
-/* One directory with the scripts of a test, each a file for /bin/sh. */
+/* A prober and a temporary directory that holds the test's shell scripts. */
 struct fixture {
     struct probe_bench bench;
     char dir[64], path[SCRIPTS_MAX][128], out[128];
@@ -37,7 +37,7 @@ static int setup(void **state)
     assert_non_null(mkdtemp(f->dir));
     assert_int_equal(chmod(f->dir, 0755), 0);
     snprintf(f->out, sizeof(f->out), "%s/out", f->dir);
-    log_set_level(LOG_LEVEL_ERROR); /* scripts without a user warn where root runs the tests */
+    log_set_level(LOG_LEVEL_ERROR); /* Hide the warning about scripts without a user when run as root. */
     bench_init(&f->bench, (struct prober_options){.n_scripts = 0});
     *state = f;
     return 0;
@@ -51,13 +51,13 @@ static int teardown(void **state)
         unlink(f->path[i]);
     unlink(f->out);
     rmdir(f->dir);
-    assert_int_equal(waitpid(-1, NULL, WNOHANG), -1); /* no child is left, not even a dead one */
+    assert_int_equal(waitpid(-1, NULL, WNOHANG), -1); /* No child process remains, not even a zombie. */
     assert_int_equal(errno, ECHILD);
     free(f);
     return 0;
 }
 
-/* Adds [script NAME] with this text and gives the table to the prober. */
+/* Writes `text` to a shell script and configures it in the prober as [script NAME]. */
 static struct config_script *add(struct fixture *f, const char *name, const char *text)
 {
     struct config_script *s = &f->scripts[f->n];
@@ -142,7 +142,7 @@ static void what_cannot_be_run_says_why(void **state)
 
 static bool is_gone(pid_t pid)
 {
-    for (int i = 0; i < 3000; i++) { /* killed, but perhaps not reaped yet by whoever inherited it */
+    for (int i = 0; i < 3000; i++) { /* A killed orphan may not have been reaped yet, so accept a zombie. */
         char path[64], line[256] = "";
         snprintf(path, sizeof(path), "/proc/%d/stat", (int)pid);
         int fd = open(path, O_RDONLY | O_CLOEXEC);
@@ -166,7 +166,8 @@ static void timeout_kills_the_group(void **state)
     struct check_spec s = script("slow");
     s.timeout_ms = 300;
     int child = 0, self = 0;
-    for (int i = 0; i < 10 && self == 0; i++) { /* a busy machine may need longer to start it */
+    /* Retry with longer timeouts: a busy machine may be slow to start the script. */
+    for (int i = 0; i < 10 && self == 0; i++) {
         s.timeout_ms += (uint32_t)i * 500;
         assert_int_equal(bench_probe(&f->bench, s)->status, CHECK_CRITICAL);
         (void)sscanf(content_of_out(f), "%d %d", &child, &self);
@@ -177,7 +178,7 @@ static void timeout_kills_the_group(void **state)
     assert_non_null(strstr(output, ": waiting"));
     assert_true(is_gone(child));
     assert_true(is_gone(self));
-    ev_run(f->bench.loop, EVRUN_ONCE); /* reaps it */
+    ev_run(f->bench.loop, EVRUN_ONCE); /* Reap the killed script. */
 }
 
 static void configuration_bounds_the_timeout(void **state)
@@ -190,12 +191,12 @@ static void configuration_bounds_the_timeout(void **state)
     s.timeout_ms = 4000;
     bench_expect(&f->bench, s, CHECK_CRITICAL, "timeout after 50ms");
     ev_run(f->bench.loop, EVRUN_ONCE);
-    s.timeout_ms = 0; /* not given */
+    s.timeout_ms = 0; /* The check sets no timeout of its own. */
     bench_expect(&f->bench, s, CHECK_CRITICAL, "timeout after 50ms");
     ev_run(f->bench.loop, EVRUN_ONCE);
 }
 
-/* A script that leaves a process behind: its end counts, and the rest of its group is killed. */
+/* If a script leaves a background process, the script's exit completes the probe and its process group is killed. */
 static void what_is_left_behind_is_killed(void **state)
 {
     struct fixture *f = *state;
@@ -211,7 +212,7 @@ static void output_is_capped(void **state)
 {
     struct fixture *f = *state;
     expect(f, "head -c 60000 /dev/zero | tr '\\0' x; exit 0", CHECK_PASSING,
-           /* the first 256 bytes */
+           /* Only the first 256 bytes of output are reported. */
            "exit 0: xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx"
            "xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx"
            "xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx");
@@ -265,8 +266,8 @@ static void environment_holds_the_host(void **state)
     f->bench.more.host = "db.example";
     snprintf(text, sizeof(text), "/usr/bin/env | grep -e ^ROLLCALL_ADDRESS -e ^ROLLCALL_HOST | sort > %s", f->out);
     expect(f, text, CHECK_PASSING, "exit 0");
-    assert_string_equal(content_of_out(f),
-                        "ROLLCALL_ADDRESS=db.example\nROLLCALL_HOST=db.example\n"); /* nobody knows yet */
+    /* While the host name is unresolved, it is also passed as the address. */
+    assert_string_equal(content_of_out(f), "ROLLCALL_ADDRESS=db.example\nROLLCALL_HOST=db.example\n");
     f->bench.resolved = &resolved;
     expect(f, text, CHECK_PASSING, "exit 0");
     assert_string_equal(content_of_out(f),
@@ -284,14 +285,15 @@ static void command_has_arguments_and_no_shell(void **state)
     bench_expect(&f->bench, script("args"), CHECK_PASSING, "exit 0: 2:-w:$(id);ls");
 }
 
-/* Only input, output and error, whatever the server has open without O_CLOEXEC; and none of it stays open here. */
+/* A script inherits only stdin, stdout and stderr, even if the server has descriptors without O_CLOEXEC. Running the
+ * script leaks no descriptor in the server. */
 static void descriptors_are_closed(void **state)
 {
     struct fixture *f = *state;
     expect(f, "exit 0", CHECK_PASSING, "exit 0");
     unsigned before = bench_open_fds();
     int leaky = dup(STDIN_FILENO);
-    expect(f, "exec ls -m /proc/self/fd", CHECK_PASSING, "exit 0: 0, 1, 2, 3"); /* 3: ls reads the directory */
+    expect(f, "exec ls -m /proc/self/fd", CHECK_PASSING, "exit 0: 0, 1, 2, 3"); /* ls itself opens descriptor 3. */
     close(leaky);
     assert_int_equal(bench_open_fds(), before);
 }
@@ -304,7 +306,8 @@ static void signals_are_default(void **state)
     sigemptyset(&block);
     sigaddset(&block, SIGTERM);
     sigprocmask(SIG_BLOCK, &block, &old);
-    /* The low 28 signals: 32 and 33 belong to libc, and make(1) starts its children with those two ignored. */
+    /* Check only the first 28 signals: libc reserves 32 and 33, and make(1) starts its children with those two
+     * ignored. */
     expect(f, "grep -E '^Sig(Blk|Ign)' /proc/$$/status | grep -o '.......$' | tr -d '\\n'", CHECK_PASSING,
            "exit 0: 00000000000000");
     sigprocmask(SIG_SETMASK, &old, NULL);
@@ -330,7 +333,7 @@ static void prober_free_kills(void **state)
     add(f, "slow", text);
     bench_start(&f->bench, script("slow"));
     while (strchr(content_of_out(f), '\n') == NULL)
-        ev_run(f->bench.loop, EVRUN_ONCE); /* it writes, so something happens */
+        ev_run(f->bench.loop, EVRUN_ONCE); /* The script's output wakes the event loop. */
     int pid = 0;
     assert_int_equal(sscanf(content_of_out(f), "%d", &pid), 1);
     prober_free(f->bench.prober);
@@ -372,7 +375,7 @@ static void user_is_changed_for_good(void **state)
     bench_expect(&f->bench, script("who"), CHECK_PASSING, expected);
 }
 
-/* ── out of memory, injected ── */
+/* ── allocation failures ── */
 
 static void no_memory_for_a_prober(void **state)
 {
@@ -406,7 +409,8 @@ static void no_memory_for_a_probe(void **state)
     struct check_spec specs[] = {script("ok"), script("nobody"), {.type = CHECK_TCP, .host = "", .timeout_ms = 100}};
     for (size_t i = 0; i < sizeof(specs) / sizeof(specs[0]); i++) {
         long live = heap_live(),
-             place = specs[i].type == CHECK_TCP; /* the first to a target makes its place, which stays */
+             /* The first network probe of a target allocates a libcurl shard, which outlives the probe. */
+            place = specs[i].type == CHECK_TCP;
         struct probe_job job = {.probe = 1, .spec = &specs[i], .desc = f->bench.desc, .service = "web", .id = "w1"};
         struct err e;
         unsigned n = 0;
@@ -419,9 +423,9 @@ static void no_memory_for_a_probe(void **state)
             assert_in_range(heap_live(), live, live + place);
         }
         assert_true(n >= 1);
-        bench_wait(&f->bench, 1); /* the one that was started in the end */
+        bench_wait(&f->bench, 1); /* Wait for the probe that finally started. */
     }
-    assert_int_equal(f->bench.n, 3); /* and no other */
+    assert_int_equal(f->bench.n, 3); /* The failed attempts produced no results. */
 }
 
 #define TEST(f) cmocka_unit_test_setup_teardown(f, setup, teardown)

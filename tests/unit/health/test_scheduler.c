@@ -1,4 +1,4 @@
-/* The plan of all probes on virtual time, fed by a real registry. */
+/* Tests the probe scheduler on virtual time, driven by a real registry. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stdio.h>
@@ -18,8 +18,8 @@ static struct world {
     struct health *health;
     struct registry_options options;
     uint64_t now_ms;
-    bool is_deaf; /* effects do not reach the plan */
-    int plan_rc;  /* of the last health_effect */
+    bool is_deaf; /* If set, registry effects are not passed to the scheduler. */
+    int plan_rc;  /* Result of the last health_effect() call. */
 } w;
 
 static const struct service_policy policy = {.ttl_s = 5, .max_answers = 8};
@@ -50,7 +50,7 @@ static int finish(void **state)
     return 0;
 }
 
-/* ── the registry's side ── */
+/* ── registry helpers ── */
 
 static void carry_out(struct effects *x)
 {
@@ -80,7 +80,7 @@ static void feed(const struct event *ev)
     effects_fini(&x);
 }
 
-/* REGISTER web ID ADDRESS 80 TTL 0 CHECK... */
+/* Registers a permanent instance of "web" on port 80 with the given checks. */
 static void put_at(const char *id, const char *address, const char *const *checks, size_t n_checks)
 {
     struct description_input in = {.id = id, .address = address, .port = "80", .checks = checks, .n_checks = n_checks};
@@ -118,9 +118,9 @@ static void set_service_check(const char *check)
     effects_fini(&x);
 }
 
-/* ── the prober's side ── */
+/* ── fake prober ── */
 
-/* The only probe that is due now, or NULL. */
+/* Returns the probe that is due now, or NULL. Asserts that at most one is due. */
 static const struct probe_job *due(void)
 {
     static struct probe_job job[2];
@@ -142,7 +142,8 @@ static bool done(uint64_t probe)
     return health_done(w.health, probe, CHECK_PASSING, "fine", w.now_ms, &ev);
 }
 
-/* Moves on until something is due (to the wheel's tick) and says how long that took; fails after `limit_ms`. */
+/* Advances time until a probe is due and returns the elapsed milliseconds, accurate to one timing wheel tick. Fails the
+ * test after `limit_ms`. */
 static uint64_t wait_due(uint64_t limit_ms, uint64_t *probe)
 {
     uint64_t begin = w.now_ms;
@@ -174,7 +175,7 @@ static void first_probe_is_due_at_once(void **state)
     assert_string_equal(job->spec->path, "/healthz");
     assert_int_equal(job->desc->port, 80);
     assert_int_equal(job->check, 0);
-    assert_null(due()); /* not twice */
+    assert_null(due()); /* A running probe is not returned again. */
 }
 
 static void result_becomes_an_event(void **state)
@@ -227,7 +228,7 @@ static void interval_counts_from_the_start(void **state)
     start(10);
     put("a", "tcp:// interval=10s");
     uint64_t probe = must_start();
-    w.now_ms += 3000; /* the probe takes its time */
+    w.now_ms += 3000; /* The probe takes 3 s. */
     assert_true(done(probe));
     assert_in_range(wait_due(20000, &probe), 6000, 8000 + WHEEL_TICK_MS);
 }
@@ -240,7 +241,7 @@ static void overrun_delays_and_never_doubles(void **state)
     w.now_ms += 5000;
     assert_null(due());
     assert_true(done(probe));
-    assert_int_equal(wait_due(1000, &probe), 0); /* the next at once, one only */
+    assert_int_equal(wait_due(1000, &probe), 0); /* One probe starts immediately; missed ones are skipped. */
     assert_true(done(probe));
     assert_in_range(wait_due(2000, &probe), 900, 1100 + WHEEL_TICK_MS);
 }
@@ -256,7 +257,7 @@ static void short_intervals_work(void **state)
     }
 }
 
-/* Ten checks that all want to run always, and room for three: nobody is probed again before all others were. */
+/* Ten checks are always due, but only three probes may run at once. No check runs again before all others have run. */
 static void the_longest_waiting_goes_first(void **state)
 {
     start(3);
@@ -313,7 +314,7 @@ static void result_of_a_gone_instance_is_dropped(void **state)
     const struct probe_job *job = due();
     struct probe_job kept = *job;
     drop("a");
-    put("b", NULL); /* the registry frees what is gone */
+    put("b", NULL); /* The next registry event frees the removed instance. */
     assert_string_equal(kept.service, "web");
     assert_string_equal(kept.id, "a");
     assert_int_equal(kept.spec->type, CHECK_TCP);
@@ -334,9 +335,9 @@ static void gone_while_due_or_waiting(void **state)
     put("c", "tcp:// interval=1s");
     struct probe_job jobs[BATCH];
     assert_int_equal(health_due(w.health, w.now_ms, jobs, BATCH), 1);
-    drop("b"); /* waits for a place */
+    drop("b"); /* Its probe is queued for a free slot. */
     assert_true(done(jobs[0].probe));
-    drop("a"); /* waits for its time */
+    drop("a"); /* Its next probe is not due yet. */
     assert_int_equal(health_due(w.health, w.now_ms, jobs, BATCH), 1);
     assert_string_equal(jobs[0].id, "c");
     struct health_counts counts;
@@ -349,7 +350,8 @@ static void same_checks_keep_their_schedule(void **state)
     start(10);
     put("a", "tcp:// interval=10s");
     uint64_t probe = must_start();
-    put_at("a", "10.0.0.1", (const char *const[]){"tcp:// interval=10s"}, 1); /* a renewal */
+    /* An identical registration is only a renewal. */
+    put_at("a", "10.0.0.1", (const char *const[]){"tcp:// interval=10s"}, 1);
     struct description_input in = {.id = "a", .address = "10.0.0.1", .port = "80", .weight = "7"};
     in.checks = (const char *const[]){"tcp:// interval=10s"};
     in.n_checks = 1;
@@ -386,7 +388,7 @@ static void another_address_is_probed_at_once(void **state)
     assert_non_null(job);
     assert_int_equal(job->desc->v4[3], 2);
     uint64_t now = job->probe;
-    assert_false(done(before)); /* it tells of 10.0.0.1 */
+    assert_false(done(before)); /* The result for the old address is discarded. */
     assert_true(done(now));
     assert_true(health_next_ms(w.health) > w.now_ms);
 }
@@ -413,7 +415,7 @@ static void check_of_the_service_comes_and_goes(void **state)
     assert_int_equal(job->spec->type, CHECK_TCP);
     uint64_t probe = job->probe;
     set_service_check("http:///healthz interval=10s");
-    assert_int_equal(job->spec->interval_ms, 10000); /* still readable */
+    assert_int_equal(job->spec->interval_ms, 10000); /* The running job's old spec remains valid. */
     job = due();
     assert_int_equal(job->spec->type, CHECK_HTTP);
     assert_false(done(probe));
@@ -448,7 +450,7 @@ static void no_memory_for_a_plan(void **state)
     assert_true(heap_reset());
     assert_null(due());
     assert_int_equal(health_resync(w.health, w.registry, w.now_ms), 0);
-    assert_int_equal(health_resync(w.health, w.registry, w.now_ms), 0); /* does no harm */
+    assert_int_equal(health_resync(w.health, w.registry, w.now_ms), 0); /* Resyncing is idempotent. */
     uint64_t probe = must_start();
     assert_int_equal(health_resync(w.health, w.registry, w.now_ms), 0);
     assert_true(done(probe));
@@ -485,8 +487,8 @@ static void no_memory_at_the_beginning(void **state)
     assert_int_equal(heap_live(), before);
 }
 
-/* 10,000 checks at 10 s for a minute, each probe 20 ms long, 256 at a time: nobody is late, nobody is forgotten, and
- * what runs at a time is bounded. */
+/* Runs 10,000 checks with a 10 s interval for one minute. Each probe takes 20 ms and at most 256 run concurrently. No
+ * probe may be late or skipped. */
 static void ten_thousand_checks(void **state)
 {
     start(256);
@@ -508,17 +510,17 @@ static void ten_thousand_checks(void **state)
         for (size_t i = 0; i < n; i++)
             assert_true(done(running[i].probe));
         if (w.now_ms == end_ms - 51100)
-            assert_int_equal(started, 10000); /* each once before the earliest second time, 9 s */
+            assert_int_equal(started, 10000); /* At 8.9 s, each check has run once; none repeats before 9 s. */
     }
     health_counts(w.health, &counts);
     assert_int_equal(counts.started, started);
     assert_in_range(started, 60000 - 10000 * 6 / 10, 60000 + 10000 * 6 / 10);
-    assert_in_range(counts.late_max_ms, 0, 20 + WHEEL_TICK_MS); /* also in the first wave */
+    assert_in_range(counts.late_max_ms, 0, 20 + WHEEL_TICK_MS); /* This includes each check's first probe. */
     assert_int_equal(counts.skipped, 0);
     assert_int_equal(counts.checks, 10000);
 }
 
-/* A thousand newcomers do not push aside a check that runs already. */
+/* A burst of 1000 new checks does not delay an existing check. */
 static void newcomers_wait_in_line(void **state)
 {
     start(10000);
@@ -546,11 +548,11 @@ static void newcomers_wait_in_line(void **state)
     assert_int_equal(started, 1001);
     assert_true(has_old);
     put("alone", "tcp:// interval=10s");
-    assert_non_null(due()); /* at once */
+    assert_non_null(due()); /* After the burst, a new check starts immediately. */
 }
 
-/* Twenty thousand are due at once, because time has jumped: no call takes more than its slice of them, the next one is
- * asked for as long as there is more, whether or not there is a place for a probe, and the order stays. */
+/* A time jump makes 20,000 checks due at once. Each call handles at most HEALTH_SLICE of them, in order. While more
+ * remain, the scheduler requests another call, even if no probe slot is free. */
 static void what_is_due_is_taken_in_slices(void **state)
 {
     enum { N = 20000 };
@@ -584,7 +586,7 @@ static void what_is_due_is_taken_in_slices(void **state)
     assert_true(done(probe));
 }
 
-/* Targets that hang hold all the places: who waits is counted by how long, and every interval that went by. */
+/* When hung targets occupy all probe slots, the metrics record each queued probe's delay and its skipped intervals. */
 static void late_starts_are_counted(void **state)
 {
     start(1);

@@ -1,4 +1,5 @@
-/* Requests against a real registry: ids that are no labels, replacing, tokens, waiting, and every lack of memory. */
+/* Tests HTTP requests against a real registry: IDs that are not DNS labels, re-registration, tokens, blocking queries
+ * and allocation failures. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -65,7 +66,7 @@ static void ids_round_trip(void **state)
         assert_string_equal(http_check_id(one, 0, text), rows[i].check_id);
         assert_ptr_equal(http_ids_service(w.server.ids, rows[i].service_id), one);
         assert_ptr_equal(http_ids_check(w.server.ids, rows[i].check_id, &check), one);
-        assert_int_equal(http_ask(&w, REGISTER, body), 200); /* the same again is a renewal */
+        assert_int_equal(http_ask(&w, REGISTER, body), 200); /* An identical registration is only a renewal. */
         assert_ptr_equal(only(&w, "web"), one);
         http_world_fini(&w);
     }
@@ -84,7 +85,8 @@ static void an_id_moves_to_another_service(void **state)
     http_world_fini(&w);
 }
 
-/* All services of a node outside have its name; their leases end in the order in which they came. */
+/* All services of an external node are indexed under the node's name, and their leases expire in registration order.
+ * Removing them in that order must not take quadratic time. */
 static void a_node_with_very_many_services_goes_quickly(void **state)
 {
     static struct instance many[50000];
@@ -96,7 +98,7 @@ static void a_node_with_very_many_services_goes_quickly(void **state)
                  "{\"Node\":\"ext\",\"Address\":\"10.0.0.9\",\"Service\":{\"Service\":\"db\",\"Port\":1}}"),
         200);
     struct instance *first = only(&w, "db");
-    clock_t began = clock(); /* CPU time: others may have the machine */
+    clock_t began = clock(); /* Measure CPU time, because the machine may be busy. */
     for (size_t i = 0; i < n; i++) {
         many[i].desc = first->desc;
         http_ids_change(w.server.ids, &(struct effect){.u.change = {.instance = &many[i], .new_desc = first->desc}});
@@ -106,7 +108,7 @@ static void a_node_with_very_many_services_goes_quickly(void **state)
         const struct effect gone = {.u.change = {.instance = &many[i], .old_desc = first->desc, .gone = true}};
         http_ids_change(w.server.ids, &gone);
     }
-    assert_true(clock() - began < 5 * CLOCKS_PER_SEC); /* some 50 ms where it was written: quadratic would show */
+    assert_true(clock() - began < 5 * CLOCKS_PER_SEC); /* Typically 50 ms; the limit catches quadratic behaviour. */
     assert_ptr_equal(http_ids_of_node(w.server.ids, "ext"), first);
     http_world_fini(&w);
 }
@@ -133,7 +135,7 @@ static void checks_come_and_go_and_keep_their_names(void **state)
     assert_int_equal(http_ask(&w, "GET /v1/agent/checks", ""), 200);
     lacks(&w, "service:w:1\"");
     has(&w, "\"mine\":{");
-    has(&w, "\"service:w:2\":{"); /* as it was called, though it is the first now */
+    has(&w, "\"service:w:2\":{"); /* The check keeps its ID although it is now the first one. */
     assert_int_equal(http_ask(&w, "PUT /v1/agent/check/pass/mine", ""), 500);
     http_world_fini(&w);
 }
@@ -149,7 +151,7 @@ static void a_region_is_consuls_locality(void **state)
     assert_int_equal(
         http_ask(&w, "PUT /v1/agent/check/register", "{\"Name\":\"c\",\"ServiceID\":\"w\",\"TTL\":\"9s\"}"), 200);
     assert_string_equal(attribute_text(only(&w, "web")->desc, ATTRIBUTE_REGION),
-                        "eu"); /* as before there was a check */
+                        "eu"); /* Adding a check preserves the region. */
     assert_int_equal(http_ask(&w, "GET /v1/agent/service/w", ""), 200);
     has(&w, "\"Locality\":{\"Region\":\"eu\"}");
     assert_int_equal(
@@ -170,7 +172,7 @@ static void the_catalog_ends_what_it_is_told_to(void **state)
         "{\"Node\":\"b\",\"Address\":\"10.0.0.2\",\"Service\":{\"Service\":\"web\",\"ID\":\"x\"}}"};
     for (size_t i = 0; i < 2; i++)
         assert_int_equal(http_ask(&w, "PUT /v1/catalog/register", nodes[i]), 200);
-    assert_int_equal(registry_service(w.registry, "web")->n_registered, 3); /* an id for each node */
+    assert_int_equal(registry_service(w.registry, "web")->n_registered, 3); /* Service IDs are scoped per node. */
     assert_int_equal(http_ask(&w, "PUT /v1/catalog/register", nodes[0]), 200);
     assert_int_equal(registry_service(w.registry, "web")->n_registered, 3);
     assert_int_equal(http_ask(&w, "PUT /v1/catalog/deregister", "{\"Node\":\"a\",\"CheckID\":\"service:x\"}"), 400);
@@ -184,7 +186,7 @@ static void the_catalog_ends_what_it_is_told_to(void **state)
     http_world_fini(&w);
 }
 
-/* A body of the largest size has room for 40,000 of them. */
+/* A request body of the maximum size can hold 40,000 checks. */
 static void many_checks_are_refused_at_once(void **state)
 {
     struct http_world w;
@@ -195,7 +197,7 @@ static void many_checks_are_refused_at_once(void **state)
     for (unsigned i = 1; i < 40000; i++)
         buf_puts(&body, ",{\"TTL\":\"1s\"}");
     buf_puts(&body, "]}");
-    alarm(20); /* it took hours */
+    alarm(20); /* Abort on regression: this request once took hours. */
     assert_int_equal(http_ask(&w, REGISTER, buf_cstr(&body)), 400);
     alarm(0);
     has(&w, "more than 64 checks");
@@ -203,7 +205,7 @@ static void many_checks_are_refused_at_once(void **state)
     http_world_fini(&w);
 }
 
-/* As another protocol or a file may write it. */
+/* The rollcall protocol or a service file can set consul-check-N metadata for checks that do not exist. */
 static void metadata_name_checks_that_are_not_there(void **state)
 {
     static const struct meta meta[] = {
@@ -258,9 +260,9 @@ static void a_query_waits_for_its_time_and_no_longer(void **state)
     snprintf(line, sizeof(line), "GET /v1/health/service/web?index=%s&wait=16s", http_header(&w, "X-Consul-Index"));
     uint64_t begin_ms = w.time.now_ms;
     assert_int_equal(http_ask(&w, line, ""), 200);
-    assert_in_range(w.time.now_ms - begin_ms, 16000, 17000); /* up to a sixteenth longer */
+    assert_in_range(w.time.now_ms - begin_ms, 16000, 17000); /* Jitter adds up to 1/16 of the wait time. */
     begin_ms = w.time.now_ms;
-    /* of a future: not waited for */
+    /* Neither a future index nor an outdated one blocks. */
     assert_int_equal(http_ask(&w, "GET /v1/health/service/web?index=999999&wait=10s", ""), 200);
     assert_int_equal(http_ask(&w, "GET /v1/health/service/web?index=1&wait=10s", ""), 200);
     assert_int_equal(w.time.now_ms, begin_ms);
@@ -361,9 +363,9 @@ static void envoy_gets_very_many_priorities_quickly(void **state)
     for (unsigned i = 20000; i > 0; i--)
         register_at(&w, i, 3 * i);
     http_advance(&w, 1);
-    clock_t began = clock(); /* CPU time: others may have the machine */
+    clock_t began = clock(); /* Measure CPU time, because the machine may be busy. */
     assert_int_equal(http_ask(&w, "POST /v3/discovery:endpoints", "{\"resource_names\":[\"web\"]}"), 200);
-    assert_true(clock() - began < CLOCKS_PER_SEC); /* some 20 ms where it was written: quadratic would show */
+    assert_true(clock() - began < CLOCKS_PER_SEC); /* Typically 20 ms; the limit catches quadratic behaviour. */
     has(&w, "\"port_value\":1}");
     has(&w, "{\"priority\":1,\"lb_endpoints\":[{\"endpoint\":{\"address\":{\"socket_address\":{\"address\":\"10.0.0."
             "5\",\"port_value\":2}");
@@ -394,7 +396,8 @@ static void a_reply_is_shared_until_something_changes(void **state)
     const struct http_reply *first = w.reply;
     assert_int_equal(http_ask(&w, "GET /v1/health/service/web?wait=5s&index=1", ""), 200);
     assert_ptr_equal(w.reply, first);
-    assert_int_equal(http_ask(&w, "PUT /v1/agent/check/pass/service:w?note=two", ""), 200); /* no new revision */
+    /* Changing only the output creates no new revision, but must invalidate the cached response. */
+    assert_int_equal(http_ask(&w, "PUT /v1/agent/check/pass/service:w?note=two", ""), 200);
     assert_int_equal(http_ask(&w, "GET /v1/health/service/web", ""), 200);
     has(&w, "\"Output\":\"two\"");
     assert_int_equal(http_ask(&w, "GET /v1/health/service/web?tag=x", ""), 200);
@@ -402,7 +405,8 @@ static void a_reply_is_shared_until_something_changes(void **state)
     http_world_fini(&w);
 }
 
-/* Each allocation fails once: the request gets an error or no reply, nothing leaks, and the next one works. */
+/* Fails each allocation in turn. The request may get an error or no response, but nothing leaks and a retry
+ * succeeds. */
 static void no_memory(void **state)
 {
     static const char *const requests[][2] = {

@@ -1,4 +1,5 @@
-/* The parts of http/ that know no registry: targets, tokens, filters, JSON, and who waits. */
+/* Tests the HTTP components that do not need a registry: request targets, tokens, filters, JSON output and the waiters
+ * of blocking queries. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -17,7 +18,7 @@
 
 #define COUNT(a) (sizeof(a) / sizeof((a)[0]))
 
-/* ── targets ── */
+/* ── request targets ── */
 
 static void targets_are_split_then_decoded(void **state)
 {
@@ -216,7 +217,7 @@ static void json_compact_and_pretty(void **state)
     }
 }
 
-/* ── waiting ── */
+/* ── blocking queries ── */
 
 static void a_change_wakes_its_own(void **state)
 {
@@ -240,14 +241,14 @@ static void a_change_wakes_its_own(void **state)
     assert_ptr_equal(http_waiters_next(&w, 2010), &api);
     assert_true(api.is_over);
     http_waiters_changed(&w, "nobody", true);
-    http_waiters_remove(&w, &catalog); /* it was woken, and goes */
+    http_waiters_remove(&w, &catalog); /* Remove a waiter that was woken but not yet dequeued. */
     assert_null(http_waiters_next(&w, 2010));
     http_waiters_remove(&w, &catalog);
     assert_int_equal(w.n, 0);
     http_waiters_fini(&w);
 }
 
-/* ── the manual ── */
+/* ── man page ── */
 
 static void the_manual_has_every_path(void **state)
 {

@@ -1,4 +1,4 @@
-/* Queries that wait for their answers: whom they are told, in which order, and how many fit. */
+/* Tests the queue of deferred UDP queries: delivery of the responses, their order, and the queue's capacity. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stdio.h>
@@ -21,7 +21,7 @@ struct fixture {
     struct io_counters counters;
     struct sockaddr_in client_address;
     int server, client;
-    uint16_t asked, answered; /* ids count up */
+    uint16_t asked, answered; /* Message IDs of the next query and the next expected response. */
 };
 
 static int udp_socket(struct sockaddr_in *address)
@@ -55,8 +55,8 @@ static void end(struct fixture *f)
     close(f->client);
 }
 
-/* The next question, `labels` long; no world knows the name, so its answer is there as soon as it is asked again.
- * False: it was dropped. */
+/* Defers a query for a name with `labels` labels. The name is in no zone, so the first retry produces a response.
+ * Returns false if the query was dropped. */
 static bool add(struct fixture *f, uint8_t labels)
 {
     uint8_t packet[DNS_UDP_MAX];
@@ -81,7 +81,7 @@ static bool add(struct fixture *f, uint8_t labels)
     return is_parked;
 }
 
-/* Runs once and hears what was answered; returns how many. */
+/* Processes the queue once, verifies the order of the responses and returns their number. */
 static size_t run(struct fixture *f, bool *has_more)
 {
     uint8_t answer[DNS_UDP_MAX];
@@ -110,7 +110,7 @@ static void thousands_wait_and_are_told_in_order(void **state)
     end(&f);
 }
 
-/* Goes round the ring several times; always full, never empty. */
+/* Wraps around the ring buffer several times, refilling it so that it never becomes empty. */
 static void ring_wraps(void **state)
 {
     struct fixture f;
@@ -130,7 +130,7 @@ static void ring_wraps(void **state)
     end(&f);
 }
 
-/* The name of an address where an instance was when it was asked for, and is not any more. */
+/* A PTR query is deferred, and the instance with that address is removed before the query is retried. */
 static void who_is_nobody_after_all_is_forwarded(void **state)
 {
     static struct scene scene;
@@ -151,7 +151,7 @@ static void who_is_nobody_after_all_is_forwarded(void **state)
     parked_add(parked, from, &h, &item);
     assert_false(parked_run(parked));
     assert_true(recv(to, packet, sizeof(packet), MSG_DONTWAIT) > 0);
-    /* a private address: nobody is asked */
+    /* The forwarder answers for private addresses itself, without querying an upstream. */
     assert_int_equal(scene_header(packet).flags & DNS_RCODE_MASK, DNS_NXDOMAIN);
     assert_int_equal(scene_header(packet).ns, 1);
     parked_free(parked);

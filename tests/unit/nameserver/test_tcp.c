@@ -1,4 +1,4 @@
-/* Connections, without a thread beside them: what happens between a question and its answer is up to the test. */
+/* Tests DNS over TCP in a single thread, so that each test controls what happens between a query and its response. */
 #include <errno.h>
 #include <netinet/in.h>
 #include <setjmp.h>
@@ -14,7 +14,7 @@
 #include "nameserver/tcp_private.h"
 #include "tests/lib/c/scene.h"
 
-#define LARGE 60000 /* a forwarded answer */
+#define LARGE 60000 /* Size of a large forwarded response, in bytes. */
 
 struct fixture {
     struct scene scene;
@@ -80,7 +80,7 @@ static void ask(struct fixture *f, const char *name)
     assert_int_equal(send(f->client, frame, 2 + len, 0), 2 + len);
 }
 
-/* The server's end, once `n` questions have waited. */
+/* Runs the event loop until `n` queries have been deferred. Returns the server side of the connection. */
 static struct tcp_conn *until_parked(struct fixture *f, uint64_t n)
 {
     while (counter_get(&f->counters.tcp_parked) < n)
@@ -88,14 +88,14 @@ static struct tcp_conn *until_parked(struct fixture *f, uint64_t n)
     return CONTAINER_OF(f->tcp->idle.next, struct tcp_conn, link);
 }
 
-/* What the control thread does for those that wait. */
+/* Acts as the control thread: builds the requested names and resumes the deferred queries. */
 static void build(struct fixture *f)
 {
     assert_int_equal(scene_flush(&f->scene), 0);
     tcp_resume(f->tcp);
 }
 
-/* False: the server has closed. */
+/* Reads exactly `len` bytes. Returns false if the server has closed the connection. */
 static bool take(struct fixture *f, uint8_t *to, size_t len)
 {
     for (size_t at = 0; at < len;) {
@@ -109,7 +109,7 @@ static bool take(struct fixture *f, uint8_t *to, size_t len)
     return true;
 }
 
-/* The next answer's length, 0: the server has closed. */
+/* Reads the next response and returns its length, or 0 if the server has closed the connection. */
 static size_t receive(struct fixture *f)
 {
     uint8_t head[2];
@@ -126,7 +126,8 @@ static void assert_found(struct fixture *f)
     assert_int_equal(scene_header(f->answer).an, 1);
 }
 
-/* Its name is not built yet when it is asked anew: it is no name that does not exist. */
+/* Draining a backlog of forwarded responses retries the deferred query before its name is built. The query must be
+ * deferred again instead of getting NXDOMAIN. */
 static void forwarded_answers_that_are_not_taken_come_before_a_name_is_built(void **state)
 {
     static uint8_t large[LARGE];
@@ -143,7 +144,7 @@ static void forwarded_answers_that_are_not_taken_come_before_a_name_is_built(voi
     assert_found(f);
 }
 
-/* One that is to end after its next questions, as before a successor. */
+/* During a graceful upgrade, a connection closes after its next queries, including deferred ones, are answered. */
 static void a_connection_ends_after_what_waits(void **state)
 {
     struct fixture *f = *state;

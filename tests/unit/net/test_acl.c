@@ -1,4 +1,4 @@
-/* Networks and who is in them; the name servers of files like resolv.conf. */
+/* Tests access lists, reading name servers from resolv.conf, and listing the host's networks. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stdio.h>

@@ -1,5 +1,5 @@
-/* gRPC's calls against a little server with all manners (tests/lib/fakes/grpc_target.h). Members that are silent:
- * tests/conformance. */
+/* Tests the gRPC client against a fake server that misbehaves on request (tests/lib/fakes/grpc_target.h). Unresponsive
+ * etcd members are covered in tests/conformance. */
 #include <arpa/inet.h>
 #include <pthread.h>
 #include <setjmp.h>
@@ -159,15 +159,15 @@ static void failures_say_what_they_are(void **state)
     expect(*state, "/plain", GRPC_INTERNAL, "missing grpc-status: not a gRPC server");
     expect(*state, "/packed", GRPC_INTERNAL, "expected exactly one gRPC response message");
     expect(*state, "/two", GRPC_INTERNAL, "expected exactly one gRPC response message");
-    expect(*state, "/echo", GRPC_OK, "hello"); /* the connection has not suffered */
+    expect(*state, "/echo", GRPC_OK, "hello"); /* The connection is still usable. */
 }
 
 static void an_answer_without_end_is_cut(void **state)
 {
     expect(*state, "/endless", GRPC_RESOURCE_EXHAUSTED, "the gRPC response is too large");
     expect(*state, "/echo", GRPC_OK, "hello");
-    expect(*state, "/endless", GRPC_RESOURCE_EXHAUSTED,
-           "the gRPC response is too large"); /* what was held is given back */
+    /* The bytes buffered for the first failed call no longer count against the limit. */
+    expect(*state, "/endless", GRPC_RESOURCE_EXHAUSTED, "the gRPC response is too large");
 }
 
 static void a_refused_call_was_not_processed(void **state)
@@ -229,7 +229,7 @@ static void a_stream_tells_message_by_message(void **state)
     assert_true(r.n_ends == 0 && grpc_target_cancelled(f->target) == 1);
 }
 
-/* Numbers of streams are not used twice. */
+/* HTTP/2 stream IDs cannot be reused, so the connection must close when they run out. */
 static void a_connection_without_numbers_ends(void **state)
 {
     struct fixture *f = *state;
@@ -272,7 +272,8 @@ static void who_cannot_be_reached_is_closed(void **state)
     assert_non_null(strstr(f->why, "resolve"));
     grpc_free(f->grpc);
     grpc_target_stop(f->target, true);
-    assert_int_equal(begin(f, "127.0.0.1", port, 200), 0); /* the kernel connects, nobody speaks */
+    /* The TCP handshake completes, but the server sends nothing. */
+    assert_int_equal(begin(f, "127.0.0.1", port, 200), 0);
     run_until(f, &f->is_closed);
     assert_string_equal(f->why, "request timed out");
     grpc_target_stop(f->target, false);
@@ -281,7 +282,7 @@ static void who_cannot_be_reached_is_closed(void **state)
 #define FLOOD        (8 << 20)
 #define TURN_AT_MOST (1 << 20)
 
-/* Greets, and sends frames of a type that nobody knows, which flow control does not count. */
+/* Server thread: sends SETTINGS, then a flood of frames of an unknown type, which flow control does not limit. */
 static void *flood(void *arg)
 {
     static const uint8_t greeting[9] = {0, 0, 0, NGHTTP2_SETTINGS}, unknown[9] = {0, 0, 0, 0xee};

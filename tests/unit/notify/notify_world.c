@@ -9,8 +9,8 @@
 #include "tests/lib/c/heap.h"
 
 #define STEP_MS   100
-#define DELAY_MS  100 /* until a node knows what came of a message */
-#define SHOWN_MAX 6   /* notices of a line; of more only the numbers */
+#define DELAY_MS  100 /* Time from sending a message until its outcome is reported. */
+#define SHOWN_MAX 6   /* Messages with more events are logged as counts only. */
 
 struct loop_time notify_now(const struct notify_world *w)
 {
@@ -19,7 +19,8 @@ struct loop_time notify_now(const struct notify_world *w)
                               .wall_us = NOTIFY_WORLD_US + w->scene.now_ms * 1000 + w->ahead_us};
 }
 
-/* False: the node is dead, and what it wanted to do is not done. */
+/* Counts a step and kills the node at step `kill_at`. Returns false if the node is dead, in which case the caller skips
+ * the operation. */
 static bool step(struct notify_node *node)
 {
     if (!node->is_dead && ++node->world->steps == node->world->kill_at) {
@@ -29,7 +30,7 @@ static bool step(struct notify_node *node)
     return !node->is_dead;
 }
 
-/* ── the receiver ── */
+/* ── fake receiver ── */
 
 static void write_notice(struct notify_world *w, const struct notice *x)
 {
@@ -39,7 +40,7 @@ static void write_notice(struct notify_world *w, const struct notice *x)
         buf_printf(&w->log, " after %llus", (unsigned long long)((x->wall_us - x->since_us) / 1000000));
 }
 
-/* The same id as that notifier's message before. */
+/* Records the message's ID. Returns true if the notifier's previous message had the same ID. */
 static bool is_seen(struct notify_world *w, const struct notify_message *m)
 {
     size_t i = 0;
@@ -83,7 +84,7 @@ static bool is_down(const struct notify_world *w, const char *notifier)
     return w->down != NULL && (strcmp(w->down, "*") == 0 || strcmp(w->down, notifier) == 0);
 }
 
-/* ── hooks of a node ── */
+/* ── node callbacks ── */
 
 static void on_send(void *arg, const struct config_notify *to, const struct notify_message *m)
 {
@@ -93,7 +94,7 @@ static void on_send(void *arg, const struct config_notify *to, const struct noti
     if (!step(node))
         return;
     while (node->ways[i].done_ms != 0) {
-        must(strcmp(node->ways[i].notifier, m->notifier) != 0); /* one at a time */
+        must(strcmp(node->ways[i].notifier, m->notifier) != 0); /* A notifier has at most one message in flight. */
         must(++i < NOTIFY_WAYS);
     }
     snprintf(node->ways[i].notifier, sizeof(node->ways[i].notifier), "%s", m->notifier);
@@ -143,7 +144,7 @@ static void on_change(void *arg, const struct effect *x)
     }
 }
 
-/* ── life ── */
+/* ── node lifecycle ── */
 
 static void make_node(struct notify_world *w, struct notify_node *node)
 {
@@ -231,7 +232,7 @@ void notify_set_leader(struct notify_world *w, int leader)
     notify_lead(w->nodes[leader].notify, true, &t);
 }
 
-/* What a store brings back, before anything that was kept. */
+/* Replays all instances into a restarted node, as the store does before it loads the key-value state. */
 static void load_all(struct notify_world *w, struct notify_node *node)
 {
     for (struct service *s = registry_each(w->scene.registry, NULL); s != NULL;

@@ -1,14 +1,14 @@
-/* Nodes of a cluster that tell somebody what fails, on virtual time: one registry, of which all nodes hear the same
- * changes, one place where values are kept, and one receiver, whose log is what a test compares.
+/* Fixture for alerting in a cluster, on virtual time. All nodes share one registry, one key-value store and one fake
+ * receiver. Tests compare the receiver's log with the expected notifications.
  *
- *     struct notify_world w;
- *     notify_world_init(&w, 1, "[notify ops]\ntype = syslog\ngroup = 10s\n");
- *     scene_add(&w.scene, "web", ...);
- *     notify_advance(&w, 30000);
- *     assert_string_equal(notify_log(&w), "10 ops: critical web/a\n");
+ *     struct notify_fixture f;
+ *     notify_fixture_init(&f, 1, "[notify ops]\ntype = syslog\ngroup_wait = 10s\n");
+ *     scene_add(&f.dns, "web", ...);
+ *     notify_advance(&f, 30000);
+ *     assert_string_equal(notify_log(&f), "10 ops: critical web/a\n");
  *
- * Everything that a node does to the world outside of it is two steps: before it is done, and after. It can be killed
- * at any. */
+ * Each send and each store write counts as two steps, one before and one after the operation. A test can kill the node
+ * at any step. */
 #ifndef TESTS_UNIT_NOTIFY_NOTIFY_WORLD_H
 #define TESTS_UNIT_NOTIFY_NOTIFY_WORLD_H
 
@@ -19,7 +19,7 @@
 
 #define NOTIFY_NODES    3
 #define NOTIFY_WAYS     4
-#define NOTIFY_WORLD_US UINT64_C(1700000000000000) /* wall clock of scene.now_ms 0 */
+#define NOTIFY_WORLD_US UINT64_C(1700000000000000) /* Wall-clock time at virtual time 0. */
 
 struct notify_world;
 
@@ -29,12 +29,12 @@ struct notify_node {
     struct notify *notify;
     char name[8];
     bool is_dead;
-    bool has_news; /* it has a turn though nothing is due */
+    bool has_news; /* Forces a tick even if no timer is due. */
     struct {
         char notifier[CONFIG_NOTIFY_NAME_MAX + 1];
-        uint64_t id, done_ms; /* 0: free */
+        uint64_t id, done_ms; /* The delivery completes at done_ms; 0 marks an unused slot. */
         bool is_lost;
-    } ways[NOTIFY_WAYS]; /* messages whose outcome it does not know yet */
+    } ways[NOTIFY_WAYS]; /* Messages in flight, whose outcome the node does not know yet. */
 };
 
 struct notify_world {
@@ -43,37 +43,37 @@ struct notify_world {
     uint64_t start_ms;
     struct notify_node nodes[NOTIFY_NODES];
     size_t n_nodes;
-    int leader;       /* -1: none */
-    struct kept kept; /* what the store has */
+    int leader;       /* Index of the leader node, or -1 if there is none. */
+    struct kept kept; /* Contents of the shared key-value store. */
     unsigned n_keeps;
-    struct buf log; /* what the receiver got */
+    struct buf log; /* One line for each message that the receiver got. */
     struct {
         char notifier[CONFIG_NOTIFY_NAME_MAX + 1];
         uint64_t id;
     } last[NOTIFY_WAYS];
     uint64_t n_received;
-    const char *down;        /* the notifier that reaches nobody, "*": none does; NULL: all do */
-    const char *refuses;     /* and why; NULL: it does not answer */
-    uint64_t ahead_us;       /* of the wall clock: somebody has set it */
-    unsigned minute;         /* of the day, where the test begins */
-    unsigned steps, kill_at; /* 0: nobody is killed */
-    uint64_t died_ms;        /* scene.now_ms of that */
-    unsigned fail_change_at; /* the n-th allocation that each change of the registry asks of the notices; 0: none */
-    bool has_failed;         /* there were so many, at least once */
+    const char *down;        /* Notifier whose deliveries fail; "*" for all, NULL for none. */
+    const char *refuses;     /* If set, failed deliveries are rejections with this reason, not I/O errors. */
+    uint64_t ahead_us;       /* Added to the wall clock to simulate a clock change. */
+    unsigned minute;         /* Time of day at the start of the test, in minutes. */
+    unsigned steps, kill_at; /* Steps so far, and the step at which the node is killed (0 for never). */
+    uint64_t died_ms;        /* Virtual time at which the node was killed. */
+    unsigned fail_change_at; /* If nonzero, the n-th allocation in each notices_change() call fails. */
+    bool has_failed;         /* At least one injected allocation failure has occurred. */
 };
 
-/* Aborts when it cannot be made. Node 0 leads. */
+/* Creates `n_nodes` nodes with node 0 as the leader. Aborts on failure. */
 void notify_world_init(struct notify_world *w, size_t n_nodes, const char *config);
 void notify_world_fini(struct notify_world *w);
 void notify_reload(struct notify_world *w, const char *config);
-/* Time passes, in steps of at most 100 ms, with a turn of each node after each. */
+/* Advances virtual time in increments of at most 100 ms, running every node after each increment. */
 void notify_advance(struct notify_world *w, uint64_t ms);
-/* The place of a node that is dead, or is to die now, is taken by a process that knows only what was kept. */
+/* Replaces a node, dead or alive, with a new process that has only the persisted state. */
 void notify_restart(struct notify_world *w, size_t node);
 void notify_set_leader(struct notify_world *w, int node);
-/* An instance with a check that reports; of 10.0.0.x, passing. */
+/* Registers an instance at 10.0.0.1 with a passing TTL check. */
 void notify_add(struct notify_world *w, const char *service, const char *id, uint32_t lease_ms);
-/* What was received since the last call, a line for each message. Times are seconds since the beginning. */
+/* Returns the messages received since the last call, one per line. Times are seconds since the start of the test. */
 const char *notify_log(struct notify_world *w);
 struct loop_time notify_now(const struct notify_world *w);
 

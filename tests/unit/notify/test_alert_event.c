@@ -1,4 +1,4 @@
-/* Which change of the registry is worth telling, and as what. */
+/* Tests which registry changes produce alert events, and of what kind. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -27,7 +27,8 @@ static int end(void **state)
     return 0;
 }
 
-/* What is new in the history: "critical web/a (0/1)", the numbers served and registered. */
+/* Returns the events since the last call, formatted as "critical web/a (0/1)". The numbers are the served and the
+ * registered instances. */
 static const char *news(void)
 {
     static char out[4096];
@@ -151,7 +152,8 @@ static void history_is_bounded(void **state)
     assert_int_equal(notices_after(n, notices_before(n, 3))->number, last - 2);
 }
 
-/* More subjects than there are places: those that are over make room; when none is, the others are counted. */
+/* When the alert table is full, a new alert replaces a resolved one. If none is resolved, the new alert is dropped and
+ * counted. */
 static void problems_are_bounded(void **state)
 {
     struct problems *ps = notices_problems(w.nodes[0].notices);
@@ -177,8 +179,8 @@ static void problems_are_bounded(void **state)
     assert_non_null(problems_find(ps, NULL, "new"));
 }
 
-/* Each allocation fails, at each change of a short life. What remains is compared with the registry, and right
- * again. */
+/* Fails each allocation in turn while an instance registers, fails and recovers. Reconciling with the registry must
+ * then resolve any leftover alerts. */
 static void without_memory(void **state)
 {
     struct problems *ps = notices_problems(w.nodes[0].notices);

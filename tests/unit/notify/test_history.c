@@ -1,4 +1,5 @@
-/* The history of notices outlives a process: what is kept of it, how often it is written, and what comes back. */
+/* Tests the persistence of the alert event history: what is stored, how often it is written, and what a restart
+ * restores. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -16,7 +17,7 @@
 
 static struct kept kept;
 static unsigned writes;
-static struct registry *registry; /* nothing is in it */
+static struct registry *registry; /* Stays empty in these tests. */
 static struct notices *notices;
 static struct history history;
 static struct loop_time now;
@@ -35,7 +36,7 @@ static int recall(void *arg, const char *key, const void *value, size_t len)
     return 0;
 }
 
-/* A process begins, with what the one before it has kept. */
+/* Simulates a process start: creates an empty history and loads the persisted events. */
 static void begin(void)
 {
     const struct history_hooks hooks = {.keep = on_keep};
@@ -64,7 +65,7 @@ static int teardown(void **state)
     return 0;
 }
 
-/* `n` notices: the store fails, is well again, fails... */
+/* Generates `n` events, in which the store alternately fails and recovers. */
 static void happen(unsigned n)
 {
     for (unsigned i = 0; i < n; i++) {
@@ -109,7 +110,7 @@ static void a_restart_forgets_nothing(void **state)
     notices_free(notices);
     begin();
     assert_int_equal(count(), 6);
-    assert_int_equal(kept.by_key.len, 1); /* it went on with the same value */
+    assert_int_equal(kept.by_key.len, 1); /* The new process appended to the existing chunk. */
 }
 
 static void it_is_written_once_a_second(void **state)
@@ -126,7 +127,7 @@ static void it_is_written_once_a_second(void **state)
     assert_int_equal(history_turn(&history, &now), UINT64_MAX);
 }
 
-/* A process that ends does not wait for the next second. */
+/* At shutdown, pending events are written without waiting for the one-second write interval. */
 static void the_end_writes_all(void **state)
 {
     happen(2);
@@ -138,7 +139,7 @@ static void the_end_writes_all(void **state)
     assert_int_equal(count(), 1002);
 }
 
-/* The oldest go, and each value is small enough for any store. */
+/* The oldest events are discarded, and each chunk is small enough for every store backend. */
 static void it_is_bounded(void **state)
 {
     for (unsigned i = 0; i < 200; i++) {
@@ -156,7 +157,7 @@ static void it_is_bounded(void **state)
     assert_int_equal(notices_before(notices, 0), last);
 }
 
-/* What this process has seen itself is not told again by another node. */
+/* A process that has already recorded events ignores the history persisted by another node, to avoid duplicates. */
 static void a_node_that_runs_takes_nothing_over(void **state)
 {
     happen(2);

@@ -1,5 +1,5 @@
-/* What is left to a notifier's caller: what a failure means, how long to wait, that each message has one end; and
- * memory that runs out. The ways themselves are tested with real servers, in tests/system. */
+/* Tests the notifier's contract with its caller: error classification, retry delays, exactly one completion per
+ * message, and allocation failures. The transports are tested against real servers in tests/system. */
 #include "config.h" /* _GNU_SOURCE */
 
 #include <arpa/inet.h>
@@ -52,7 +52,7 @@ static void on_done(void *arg, const struct notifier_result *r)
     ev_break(loop, EVBREAK_ALL);
 }
 
-/* A message to somebody new. */
+/* Sends one message through a new notifier and returns the result. */
 static struct ending send_one(const struct config_notify *c)
 {
     struct notifier *n;
@@ -67,7 +67,7 @@ static struct ending send_one(const struct config_notify *c)
     return e;
 }
 
-/* ── a web server that gives one answer ── */
+/* ── fake HTTP server that sends one response ── */
 
 struct answer {
     int listener;
@@ -111,7 +111,7 @@ static void a_webhook_says_when_to_come_again(void **state)
     struct ending e = ask("HTTP/1.1 503 Busy\r\nRetry-After: 120\r\nContent-Length: 0\r\n\r\n");
     assert_int_equal(e.code, ERR_IO);
     assert_int_equal(e.retry_after_s, 120);
-    /* its clock is late */
+    /* A Retry-After date in the past means no delay. */
     e = ask("HTTP/1.1 503 Busy\r\nRetry-After: Wed, 21 Oct 2015 07:28:00 GMT\r\nContent-Length: 0\r\n\r\n");
     assert_int_equal(e.code, ERR_IO);
     assert_int_equal(e.retry_after_s, 0);
@@ -123,11 +123,12 @@ static void a_webhook_says_when_to_come_again(void **state)
 static void what_is_refused_would_be_again(void **state)
 {
     assert_int_equal(ask("HTTP/1.1 422 What?\r\nContent-Length: 0\r\n\r\n").code, ERR_BADARG);
-    assert_int_equal(ask("HTTP/1.1 404 Where?\r\nContent-Length: 0\r\n\r\n").code, ERR_IO); /* somebody may mend it */
+    /* 404 is retryable, because an operator may fix the endpoint. */
+    assert_int_equal(ask("HTTP/1.1 404 Where?\r\nContent-Length: 0\r\n\r\n").code, ERR_IO);
     assert_int_equal(ask("").code, ERR_IO);
 }
 
-/* ── a program like sendmail, which says something and ends ── */
+/* ── fake sendmail that prints a line and exits ── */
 
 static struct ending run(const char *says, int status)
 {
@@ -149,11 +150,13 @@ static void what_a_mail_server_refuses_by_a_program(void **state)
     assert_int_equal(run("server message: 554 5.7.1 spam", 69).code, ERR_BADARG);
     assert_int_equal(run("server message: 550 5.1.1 no such user", 65).code, ERR_BADARG);
     assert_int_equal(run("server message: 451 4.7.1 later", 69).code, ERR_IO);
-    assert_int_equal(run("server message: 535 5.7.8 wrong password", 77).code, ERR_IO); /* somebody may mend it */
-    assert_true(run("cannot write to the queue: Permission denied", 1).has_remedy);     /* as Postfix and Exim */
+    /* An authentication failure is retryable, because an operator may fix the credentials. */
+    assert_int_equal(run("server message: 535 5.7.8 wrong password", 77).code, ERR_IO);
+    /* Postfix and Exim report this error; the result must suggest a fix. */
+    assert_true(run("cannot write to the queue: Permission denied", 1).has_remedy);
 }
 
-/* ── its end ── */
+/* ── cancellation and cleanup ── */
 
 static void who_is_freed_gives_up(void **state)
 {
@@ -168,7 +171,7 @@ static void who_is_freed_gives_up(void **state)
     assert_non_null(strstr(e.why, "delivery canceled"));
 }
 
-/* Whatever allocation fails: no leak, and one end of each message. */
+/* Fails each allocation in turn. Nothing may leak, and each message must complete exactly once. */
 static void sweep(const struct config_notify *c)
 {
     long live = heap_live();

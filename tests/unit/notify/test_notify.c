@@ -1,4 +1,4 @@
-/* Who is told what, and when: the log of the receiver is what an operator would read. */
+/* Tests which notifier receives which alerts, and when. The receiver's log shows what an operator would see. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -109,7 +109,8 @@ static void thousands_are_one_message_for_each_notifier(void **state)
     notify_world_fini(&w);
 }
 
-/* An alert whose end is not told lasts; one that is not repeated ends. */
+/* Alertmanager needs every event individually: it keeps an alert active until it is resolved, and expires an alert that
+ * is not repeated. */
 static void alertmanager_hears_of_each(void **state)
 {
     begin(
@@ -139,13 +140,14 @@ static void who_could_not_be_reached_hears_it_later_in_order(void **state)
     notify_advance(&w, MINUTE);
     fails("db-main", "a");
     notify_advance(&w, 2 * MINUTE);
-    passes("db-main", "a"); /* nobody knows that it had failed, but it had for too long not to be told */
+    /* The failure was never delivered, but it lasted long enough that its recovery is reported. */
+    passes("db-main", "a");
     notify_advance(&w, 6 * MINUTE);
     expect("");
     struct notify_counts n;
     assert_true(notify_counts_at(w.nodes[0].notify, 0, &n));
     assert_int_equal(n.sent, 0);
-    assert_in_range(n.failed, 9, 12); /* 1, 2, 4 ... 256, then each 300 seconds */
+    assert_in_range(n.failed, 9, 12); /* The retry delays are 1, 2, 4 ... 256 s, then 300 s. */
     assert_string_equal(n.failing, "it is down");
     assert_int_equal(n.waiting, 5);
     w.down = NULL;
@@ -169,7 +171,7 @@ static void who_refuses_is_asked_seldom(void **state)
     notify_advance(&w, 14 * MINUTE);
     struct notify_counts n;
     assert_true(notify_counts_at(w.nodes[0].notify, 0, &n));
-    assert_int_equal(n.failed, 4); /* as it is, a second later in other words, then each 5 minutes */
+    assert_int_equal(n.failed, 4); /* The original message, a simplified one after 1 s, then a retry every 5 minutes. */
     notify_world_fini(&w);
 }
 
@@ -179,7 +181,7 @@ static void what_lasts_is_repeated(void **state)
     notify_add(&w, "web", "c", 5000);
     fails("web", "a");
     notify_advance(&w, 2 * HOUR + 20 * MINUTE);
-    expect("10 ops: critical web/a expired web/c\n" /* which cannot be mended, so it is not repeated */
+    expect("10 ops: critical web/a expired web/c\n" /* An expired instance cannot be fixed, so it is not repeated. */
            "3610 ops again: critical web/a\n"
            "7210 ops again: critical web/a\n");
     passes("web", "a");
@@ -188,7 +190,7 @@ static void what_lasts_is_repeated(void **state)
     notify_world_fini(&w);
 }
 
-/* Whoever fails last. */
+/* The tag filter matches a service even if the last instance to fail does not have the tag. */
 static void a_service_has_the_tags_of_all_its_instances(void **state)
 {
     begin("[notify x]\ntype = syslog\ngroup_wait = 10s\ntags = prod\nseverity = critical\n");
@@ -259,7 +261,7 @@ static void at_night_only_what_is_critical_is_told(void **state)
     fails("web", "a");
     notify_advance(&w, HOUR);
     expect("10 ops: critical web/a\n");
-    passes("web", "a"); /* good news can wait, too */
+    passes("web", "a"); /* Quiet hours also delay this recovery. */
     fails("db-main", "a");
     notify_advance(&w, 20 * MINUTE);
     expect("3610 ops: service_down db-main\n");
@@ -322,7 +324,7 @@ static void a_reload_changes_who_is_told(void **state)
     passes("web", "a");
     notify_advance(&w, MINUTE);
     expect("120 new: passing web/a after 120s\n");
-    assert_int_equal(kept_each(&w.kept, is_left, NULL), 0); /* nothing of who is gone, or has nothing to hear */
+    assert_int_equal(kept_each(&w.kept, is_left, NULL), 0); /* No state remains stored for removed or idle notifiers. */
     notify_world_fini(&w);
 }
 

@@ -1,5 +1,6 @@
-/* What was told, and what is still to be told, outlives processes: a leader is killed at every step that can be seen
- * from outside, and another one, or a new process, goes on. Nothing is lost, and at most one message comes twice. */
+/* Tests that the state of sent and pending notifications survives a crash. The leader is killed at every externally
+ * visible step, and another node or a restarted process takes over. No notification may be lost, and at most one
+ * message is duplicated. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -34,7 +35,7 @@ static void told_once_or_twice(const char *log, const char *what, unsigned *twic
     *twice += n == 2;
 }
 
-/* A dead leader is noticed after 6 s, as in a cluster; or its process is started anew. */
+/* Advances time. Six seconds after the leader dies, the next node takes over, or a standalone server restarts. */
 static void pass(uint64_t ms, bool has_others)
 {
     for (uint64_t i = 0; i < ms / 1000; i++) {
@@ -49,7 +50,8 @@ static void pass(uint64_t ms, bool has_others)
     }
 }
 
-/* Returns how many steps there were. */
+/* Runs a sequence of failures and recoveries, killing the leader at step `kill_at` (0 for never). Returns the number of
+ * steps. */
 static unsigned story(size_t n_nodes, unsigned kill_at)
 {
     notify_world_init(&w, n_nodes, OPS);
@@ -68,7 +70,8 @@ static unsigned story(size_t n_nodes, unsigned kill_at)
     const char *log = notify_log(&w);
     unsigned twice[5] = {0}, n_twice = 0;
     told_once_or_twice(log, "critical web/a", &twice[0]);
-    /* in the turn of the expiry nothing is written yet, and a new process cannot see it */
+    /* A standalone server that dies just as the lease expires has not persisted the event yet, so the event may be
+     * lost. */
     uint64_t died_ms = w.died_ms - w.start_ms;
     if (n_nodes > 1 || died_ms < EXPIRY_MS || died_ms > EXPIRY_MS + 200)
         told_once_or_twice(log, "expired web/c", &twice[1]);
@@ -78,7 +81,7 @@ static unsigned story(size_t n_nodes, unsigned kill_at)
     for (size_t i = 0; i < 5; i++)
         n_twice += twice[i];
     unsigned n_marked = count(log, " twice");
-    if (n_twice > 2 || (n_twice > 0 && n_marked != 1)) /* a message has two of them at most */
+    if (n_twice > 2 || (n_twice > 0 && n_marked != 1)) /* One duplicated message holds at most two of these events. */
         fail_msg("killed at %u:\n%s", kill_at, log);
     unsigned steps = w.steps;
     notify_world_fini(&w);
@@ -100,7 +103,7 @@ static void a_server_that_is_alone_dies_at_every_step(void **state)
         (void)story(1, k);
 }
 
-/* Nobody notices that another node leads. */
+/* A leader change is invisible to the receivers. */
 static void a_change_of_the_leader_tells_nothing(void **state)
 {
     notify_world_init(&w, 2, OPS);
@@ -121,7 +124,7 @@ static void a_change_of_the_leader_tells_nothing(void **state)
     notify_world_fini(&w);
 }
 
-/* After a restart what a store brings back is `starting`, and its checks find out anew that it fails. */
+/* After a restart, restored instances are `starting` and their checks fail again. That must not repeat the alert. */
 static void a_restart_tells_nothing_again(void **state)
 {
     notify_world_init(&w, 1, OPS);
@@ -152,7 +155,7 @@ static void a_restart_tells_nothing_again(void **state)
     notify_world_fini(&w);
 }
 
-/* Nobody knows the tags of a service before its instances are back. */
+/* After a restart, a service's tags are unknown until its instances have registered again. */
 static void tags_are_known_again_after_a_restart(void **state)
 {
     const struct scene_instance a = {.id = "a", .address = "10.0.0.1", .tags = {"prod"}, .check = "ttl 1d"};
@@ -172,7 +175,7 @@ static void tags_are_known_again_after_a_restart(void **state)
     notify_world_fini(&w);
 }
 
-/* What was kept for one notifier is older than what was kept for another one, and than what the registry knows. */
+/* The persisted state of an unreachable notifier lags behind that of the other notifier and behind the registry. */
 static void who_was_not_reached_before_a_restart_hears_how_things_are(void **state)
 {
     notify_world_init(&w, 1, "[notify down]\ntype = syslog\ngroup_wait = 10s\n" OPS);
@@ -196,7 +199,7 @@ static void who_was_not_reached_before_a_restart_hears_how_things_are(void **sta
     notify_world_fini(&w);
 }
 
-/* Nor is an outage longer than it was for who hears of it late. */
+/* A delayed notification reports the real duration of the outage, without the delivery delay. */
 static void who_was_never_reached_hears_how_long_it_was(void **state)
 {
     notify_world_init(&w, 1, OPS);
@@ -214,7 +217,7 @@ static void who_was_never_reached_hears_how_long_it_was(void **state)
     notify_world_fini(&w);
 }
 
-/* Nothing but what is kept knows of them. */
+/* Expired instances are no longer in the registry, so after a restart only the persisted alert state records them. */
 static void leases_that_end_one_after_the_other(void **state)
 {
     notify_world_init(&w, 1, OPS);
@@ -248,7 +251,7 @@ static void what_lasts_is_repeated_whoever_leads(void **state)
     notify_world_fini(&w);
 }
 
-/* Receivers drop what they have seen. */
+/* Receivers deduplicate by message ID, so two nodes must not use the same ID. */
 static void nodes_in_the_same_trouble_have_ids_of_their_own(void **state)
 {
     const struct condition c = {.subject = "certificate", .severity = SEVERITY_WARNING, .why = "it ends"};
@@ -260,7 +263,8 @@ static void nodes_in_the_same_trouble_have_ids_of_their_own(void **state)
     notify_world_fini(&w);
 }
 
-/* A message of its own is on its way when a node begins to lead: it has not told what the former leader was to tell. */
+/* A node becomes leader while a message about its own condition is in flight. That delivery must not mark the previous
+ * leader's pending events as sent. */
 static void who_begins_to_lead_while_it_tells_something(void **state)
 {
     const struct condition c = {.subject = "certificate", .severity = SEVERITY_WARNING, .why = "it ends"};
@@ -313,7 +317,8 @@ static void what_cannot_be_read_is_left_out(void **state)
     notify_advance(&w, MINUTE);
     notify_set_leader(&w, 1);
     notify_advance(&w, MINUTE);
-    assert_int_equal(w.n_received, 1); /* web/a, which one value knew, is not registered */
+    /* One valid value refers to web/a, which is reported because it is not registered. */
+    assert_int_equal(w.n_received, 1);
     notify_world_fini(&w);
 }
 

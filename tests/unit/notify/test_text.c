@@ -1,4 +1,4 @@
-/* Messages in all their forms, to the byte; and names and outputs that try to be more than text. */
+/* Tests the exact output of every notification format, and the escaping of untrusted names and check output. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stdio.h>
@@ -51,7 +51,7 @@ static struct notice critical(const char *id, const char *why, uint32_t n_served
                            .n_registered = 5};
 }
 
-/* A message of these notices and no others. */
+/* Builds a message that contains exactly these events. */
 static struct notify_message message(const struct notice *notices, size_t n)
 {
     struct notify_message m = {.id = 1234,
@@ -80,7 +80,7 @@ static void assert_out(const char *expected)
     buf_reset(&out);
 }
 
-/* ── the summary ── */
+/* ── summary line ── */
 
 static void summary_says_it_all(void **state)
 {
@@ -95,7 +95,7 @@ static void summary_says_it_all(void **state)
     assert_summary(&m, "test message for ops");
 }
 
-/* The last three of five fail: all are gone. */
+/* The last three of five instances fail, so the service is down. */
 static void summary_of_a_service_that_is_down(void **state)
 {
     struct notice some[] = {critical("", "", 0), critical("web-1", "", 2), critical("web-2", "", 1),
@@ -113,7 +113,7 @@ static void summary_of_a_service_that_is_down(void **state)
     assert_summary(&m, "web: up again");
 }
 
-/* As many names as there is room for. */
+/* The summary lists as many service names as fit. */
 static void summary_of_several_services(void **state)
 {
     struct notice some[] = {critical("a", "", 4), critical("b", "", 3), critical("c", "", 2), critical("d", "", 1)};
@@ -144,7 +144,7 @@ static void summary_of_the_registry(void **state)
     assert_non_null(strstr(buf_cstr(&out), "\nDetails: rollcall status\n"));
 }
 
-/* ── the text ── */
+/* ── message body ── */
 
 static void text_for_an_operator(void **state)
 {
@@ -190,7 +190,7 @@ static void text_says_how_long_it_lasted(void **state)
     assert_non_null(strstr(buf_cstr(&out), "Dec 19 03:00:01  web: web-1 has failed, 4h ago: HTTP 503\n"));
 }
 
-/* A check says whatever it likes. */
+/* Check output is untrusted: it must not inject line breaks or control characters. */
 static void no_output_makes_a_line(void **state)
 {
     struct notice n = critical("web-1", "a\nb\x1b[31m\xff\xc2\x85\xe2\x80\xa8.\r\n.\r\nQUIT", 4);
@@ -230,7 +230,7 @@ static void mail_to_the_byte(void **state)
                "Sent by node-a on Dec 19 03:00:30. Times are UTC.\r\n");
 }
 
-/* Lines are short, end with CRLF, and none begins with a dot, whatever a check says. */
+/* For any check output, mail lines are short, end with CRLF and never begin with a dot. */
 static void mail_lines_are_harmless(void **state)
 {
     static const char *const to[] = {"ops@example.com"};
@@ -252,7 +252,7 @@ static void mail_lines_are_harmless(void **state)
     assert_true(n_lines > 20);
 }
 
-/* ── what webhooks get ── */
+/* ── webhook payloads ── */
 
 static void json_to_the_byte(void **state)
 {
@@ -287,7 +287,8 @@ static void rooms_are_not_called(void **state)
                                            "all\\\"\\n"));
 }
 
-/* Discord refuses what is longer than 2,000 characters. The worst are listed, and what is served stays true. */
+/* Discord rejects messages longer than 2,000 characters. Chat formats list only the most severe events, but the count
+ * of served instances still reflects all of them. */
 static void rooms_get_less(void **state)
 {
     struct notice some[50];
@@ -300,7 +301,7 @@ static void rooms_get_less(void **state)
     assert_non_null(strstr(buf_cstr(&out), "\\n0 of 5 instances of web are served."));
 }
 
-/* The end of an alert has the labels of its beginning. It is over, too, when it was not repeated four times. */
+/* A resolved alert has the same labels as the firing one. A firing alert's endsAt is four repeat intervals ahead. */
 static void alerts_begin_and_end(void **state)
 {
     struct notice n[] = {critical("web-1", "HTTP 503", 4), critical("web-2", "", 5)};
@@ -318,7 +319,7 @@ static void alerts_begin_and_end(void **state)
         "\"instance\":\"web-2\"},\"annotations\":{\"summary\":\"web: web-2 passing again\",\"sender\":\"node-a\"},"
         "\"startsAt\":\"2026-12-19T02:59:00Z\",\"endsAt\":\"2026-12-19T03:00:00Z\"}]");
     c.repeat_ms = 0;
-    n[1].since_us = n[1].wall_us + 60 * SECOND; /* the clock was put back */
+    n[1].since_us = n[1].wall_us + 60 * SECOND; /* The wall clock was set back during the outage. */
     notify_body(&m, &c, &out);
     assert_non_null(strstr(buf_cstr(&out), "\"endsAt\":\"2026-12-26T03:00:30Z\""));
     assert_non_null(

@@ -1,4 +1,4 @@
-/* The verbs, their replies word by word and their errors, without a socket. */
+/* Tests the protocol commands without a socket, comparing their exact replies and errors. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stdlib.h>
@@ -229,7 +229,7 @@ static void replies_keep_the_order_of_requests(void **state)
            "\"web\"\r\n");
 }
 
-/* Each names the argument and what would be right. */
+/* Each error names the offending argument and the expected form. */
 static void errors_say_what_would_be_right(void **state)
 {
     static const struct {
@@ -368,7 +368,7 @@ static void quit_and_noise_end_the_connection(void **state)
     expect("LIST\n", "*0\r\n");
 }
 
-/* The table is what HELP, COMMAND and the manual are made of. */
+/* HELP, COMMAND and the man page are generated from the command table. */
 static void the_table_is_complete(void **state)
 {
     size_t n;

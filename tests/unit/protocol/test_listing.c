@@ -1,4 +1,4 @@
-/* LIST in pieces: whole, while the registry changes between them. */
+/* Tests that a LIST reply written in chunks stays well-formed while the registry changes between chunks. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stdio.h>
@@ -40,7 +40,7 @@ static void say(const char *line)
         fail_msg("%s: %s", line, reply);
 }
 
-/* "REGISTER x## 10.0.0.1 80 ID a": ## is the number in two digits. */
+/* Runs the command `line` after replacing "##" with `i` as two digits. */
 static void say_of(const char *line, unsigned i)
 {
     char text_of[128];
@@ -59,7 +59,7 @@ static void begin(const char *service)
     assert_int_equal(listing_new(&w.server, service, &list), 0);
 }
 
-/* One piece, at least one item. True: the list is done. */
+/* Writes one chunk of at least one item. Returns true when the list is complete. */
 static bool piece(size_t budget)
 {
     struct resp_writer out = {.out = &text};
@@ -80,7 +80,7 @@ static unsigned count(const char *what)
     return n;
 }
 
-/* How often the service, or instance, is in the list. */
+/* Returns how often the service or instance number `i` occurs in the output. */
 static unsigned times(const char *field, unsigned i)
 {
     char item[64];
@@ -115,7 +115,7 @@ static void a_piece_keeps_to_its_budget(void **state)
     for (bool is_done = false; !is_done;) {
         size_t before = text.len;
         is_done = piece(500);
-        assert_in_range(text.len - before, 1, 500 + 400); /* and one item */
+        assert_in_range(text.len - before, 1, 500 + 400); /* A chunk may exceed its budget by one item. */
     }
     assert_true(text.len > 3000);
 }
@@ -126,19 +126,20 @@ static void services_come_and_go_meanwhile(void **state)
         say_of("REGISTER x## 10.0.0.1 80 ID a\n", i);
     begin(NULL);
     pieces(10);
-    say("DEREGISTER x09 a\n"); /* the last one written */
+    say("DEREGISTER x09 a\n"); /* The most recently listed service. */
     pieces(1);
-    say("DEREGISTER x03 a\n"); /* written */
-    say("DEREGISTER x11 a\n"); /* the next one */
+    say("DEREGISTER x03 a\n"); /* Already listed. */
+    say("DEREGISTER x11 a\n"); /* The next service to be listed. */
     say("DEREGISTER x30 a\n");
-    say("DEREGISTER x39 a\n");              /* the last of all */
-    say("REGISTER x30 10.0.0.1 80 ID a\n"); /* a newcomer now */
+    say("DEREGISTER x39 a\n");              /* The last service in the registry. */
+    say("REGISTER x30 10.0.0.1 80 ID a\n"); /* Registering again moves x30 to the end. */
     finish("*40\r\n", "$4\r\nname\r\n", 2);
     for (unsigned i = 0; i < N; i++)
         assert_int_equal(times("$4\r\nname", i), i != 11 && i != 39);
 }
 
-/* A service that only held an id keeps its memory and returns: it must not push another out. */
+/* A service with only a held ID stays allocated but is not counted in the list's length. If it gets an instance during
+ * the listing, it must not displace another service. */
 static void a_service_that_returns_is_a_newcomer(void **state)
 {
     for (unsigned i = 0; i <= N; i++)
@@ -160,7 +161,7 @@ static void instances_come_and_go_meanwhile(void **state)
     begin("web");
     pieces(10);
     for (unsigned i = 5; i < 15; i++)
-        say_of("DEREGISTER web x##\n", i); /* five of them written */
+        say_of("DEREGISTER web x##\n", i); /* Five of these are already listed. */
     pieces(1);
     say("REGISTER web 10.0.0.1 80 ID x07\n");
     say("REGISTER web 10.0.0.1 80 ID x12\n");
@@ -177,11 +178,12 @@ static void a_service_ends_meanwhile(void **state)
     pieces(10);
     for (unsigned i = 0; i < N; i++)
         say_of("DEREGISTER web x##\n", i);
-    say("REGISTER web 10.0.0.1 80 ID x00\n"); /* another service of that name */
+    say("REGISTER web 10.0.0.1 80 ID x00\n"); /* This creates a new service with the same name. */
     finish("*40\r\n", "$2\r\nid\r\n", 30);
 }
 
-/* Anybody comes and goes, with whole services: twenty of two instances. */
+/* Instances of 20 services, up to two each, are added and removed at random during an iteration. Each unchanged
+ * instance must be visited exactly once. */
 static void a_walk_over_all_meets_once_who_stays(void **state)
 {
     struct rng rng = {1};
@@ -222,7 +224,7 @@ static void a_lease_is_exact(void **state)
     assert_non_null(strstr(said, "$8\r\nlease_ms\r\n:1500\r\n"));
 }
 
-/* [service web] check = ttl 2h */
+/* Sets the check of [service web], or removes it if `check` is NULL. */
 static void configure(struct check_spec *check)
 {
     const struct service_policy policy = {.ttl_s = 5, .max_answers = 8};

@@ -1,5 +1,5 @@
-/* What nodes ask each other: the words of one side are fed to the other, and its answers read back; and bytes that are
- * neither. */
+/* Tests the protocol between cluster nodes: encodes requests, feeds them to a server and decodes its replies. Also
+ * covers partial and malformed replies. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stdlib.h>
@@ -40,7 +40,7 @@ static int teardown(void **state)
     return 0;
 }
 
-/* One answer, which must be all that was said. */
+/* Decodes one reply and asserts that the server sent nothing else. */
 static struct passed_answer answer(void)
 {
     struct passed_answer a;
@@ -72,7 +72,7 @@ static struct passed_answer ask(uint32_t number, const struct peer_question *q)
     return a;
 }
 
-/* By another connection, which has the password. */
+/* Runs the REGISTER command `text` on a separate, authenticated connection. */
 static void registered(const char *text)
 {
     (void)protocol_say(&w, "AUTH sesame\n");
@@ -134,12 +134,12 @@ static void wrong_requests_are_answered_by_number_too(void **state)
                         "-BADARG argument 1 (\"16777216\") must be a number of at most 24 bits\r\n");
 }
 
-/* ── bytes ── */
+/* ── reply parsing ── */
 
 static int read_text(const char *text, struct passed_answer *a)
 {
     size_t len = strlen(text);
-    char *exact = malloc(len > 0 ? len : 1); /* a read past the end is found by the sanitizer */
+    char *exact = malloc(len > 0 ? len : 1); /* The exact size lets the sanitizer detect overreads. */
     memcpy(exact, text, len);
     int n = passed_read(exact, len, a);
     free(exact);

@@ -1,4 +1,4 @@
-/* Replies keep the order of requests, whatever order they come in. */
+/* Tests that replies are sent in request order, regardless of the order in which they become ready. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stdlib.h>
@@ -36,7 +36,7 @@ static uint32_t push(void)
     return seq;
 }
 
-/* The reply to a renewal of `s` seconds. */
+/* Completes request `seq` with a renewal reply that grants `s` seconds. */
 static void fill(uint32_t seq, uint32_t s)
 {
     struct effect reply = {.type = EFFECT_REPLY, .u.reply = {.lease_ms = s * 1000}};
@@ -117,7 +117,7 @@ static void it_holds_as_many_as_it_says(void **state)
     assert_int_equal(strncmp(buf_cstr(&out), ":9\r\n:1\r\n:2\r\n", 12), 0);
 }
 
-/* Over the wrap of the sequence, random lengths and orders. */
+/* Completes batches of random size in random order, across the wraparound of the sequence number. */
 static void any_order_of_replies_gives_the_order_of_requests(void **state)
 {
     struct rng rng = {.state = 7};
@@ -147,7 +147,7 @@ static void any_order_of_replies_gives_the_order_of_requests(void **state)
     }
 }
 
-/* A conversation of 40 requests, the last answered first, with the n-th allocation refused. */
+/* Queues 40 requests and completes them in reverse order. Returns 0 or the first error. */
 static int converse(void)
 {
     struct effect reply = {.type = EFFECT_REPLY, .u.reply = {.lease_ms = 1000}};
@@ -183,7 +183,7 @@ static void without_memory_it_says_so(void **state)
     }
 }
 
-/* Renewals in order: nothing is allocated but the ring and the output. */
+/* Once the ring and the output buffer exist, in-order renewals allocate no memory. */
 static void renewals_allocate_nothing(void **state)
 {
     for (int i = 0; i < 100; i++)

@@ -1,5 +1,5 @@
-/* The request reader at every split point of every stream, its buffer ended by a page that must not be touched; and the
- * reply writer in both protocols. */
+/* Tests the request parser with each input split at every position and followed by a guard page. Also tests the reply
+ * writer in RESP2 and RESP3. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stdio.h>
@@ -13,13 +13,13 @@
 #include "protocol/resp.h"
 #include "protocol/resp_write.h"
 
-#define MAX       4096 /* bytes of a request in these tests */
+#define MAX       4096 /* Maximum request size in these tests, in bytes. */
 #define TRACE_MAX 8192
 #define ROOM      (4 * 4096)
 
 static struct resp_request rq;
 
-/* A block whose last byte is the last one before a forbidden page. */
+/* A buffer that is directly followed by an inaccessible page, so that an overread crashes. */
 static char *guarded;
 
 static int setup(void **state)
@@ -60,7 +60,8 @@ static void note(char *trace, const char *text)
     show(trace, text, strlen(text));
 }
 
-/* What resp_parse says of `data`, read in the manner of a connection: `split` bytes, then `step` at a time. */
+/* Feeds `data` to resp_parse() as a connection would: first `split` bytes, then `step` bytes at a time. Writes the
+ * parsed requests and errors to `trace`. */
 static void read_stream(const char *data, size_t len, size_t split, size_t step, char trace[TRACE_MAX])
 {
     struct resp_progress progress = {0};
@@ -149,7 +150,7 @@ static void every_stream_at_every_split(void **state)
     }
 }
 
-/* The same in single bytes: what a slow client sends. */
+/* Simulates a slow client that sends one byte at a time. */
 static void every_stream_byte_by_byte(void **state)
 {
     char trace[TRACE_MAX];
@@ -184,7 +185,7 @@ static void a_word_may_fill_the_limit_and_no_more(void **state)
 {
     for (size_t extra = 0; extra <= 1; extra++) {
         struct resp_progress p = {0};
-        size_t n = MAX - 11 - 2 + extra; /* beside *1 CRLF $4083 CRLF and its own CRLF */
+        size_t n = MAX - 11 - 2 + extra; /* Subtract the 11 header bytes and the final CRLF. */
         char data[MAX + 16];
         size_t len = (size_t)snprintf(data, sizeof(data), "*1\r\n$%zu\r\n", n);
         struct err e;
@@ -226,7 +227,7 @@ static void a_line_of_too_many_words_is_skipped(void **state)
     assert_int_equal(rq.n, RESP_ARGS_MAX);
 }
 
-/* A long argument that drips in is not looked at before it is complete. */
+/* A long argument that arrives slowly is not parsed again until it is complete. */
 static void dripping_costs_two_looks(void **state)
 {
     struct resp_progress p = {0};
@@ -238,14 +239,14 @@ static void dripping_costs_two_looks(void **state)
     memcpy(data + head + 3000, "\r\n", 2);
     assert_int_equal(resp_parse(&p, data, head, MAX, &rq, &e), ERR_MORE);
     assert_int_equal(p.need, head + 3002);
-    data[0] = '?'; /* would be a line */
+    data[0] = '?'; /* If parsed again, this would be taken for an inline command. */
     assert_int_equal(resp_parse(&p, data, head + 3001, MAX, &rq, &e), ERR_MORE);
     data[0] = '*';
     assert_int_equal(resp_parse(&p, data, head + 3002, MAX, &rq, &e), 0);
     assert_int_equal(p.need, 0);
 }
 
-/* A request that has to wait is read again: reading changes nothing. */
+/* A request that has to wait is parsed again later, so parsing must not modify the buffer. */
 static void reading_twice_gives_the_same(void **state)
 {
     struct resp_progress p = {0};

@@ -1,5 +1,5 @@
-/* WATCH and SUBSCRIBE: snapshots, streams, resumption, what is lost and how that is told; and the history behind
- * them. */
+/* Tests WATCH and SUBSCRIBE: snapshots, change streams, resumption, the reporting of missed changes, and the underlying
+ * change log. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stdio.h>
@@ -74,7 +74,7 @@ static void a_watch_resumes_where_it_was(void **state)
                      PASSING) "*2\r\n$4\r\nlive\r\n:1002\r\n");
 }
 
-/* A revision that is older than the history, or of another life of the server. */
+/* A watch cannot resume from a revision that predates the change log or belongs to another run of the server. */
 static void a_watch_that_cannot_resume_gets_a_snapshot(void **state)
 {
     expect("REGISTER web 10.0.0.5 80 ID a\n", REPLY("a", "1001"));
@@ -85,7 +85,7 @@ static void a_watch_that_cannot_resume_gets_a_snapshot(void **state)
     expect("WATCH FROM 1001\n", "+OK\r\n*2\r\n$4\r\nlive\r\n:1001\r\n");
 }
 
-/* What EVENTS shows, as it happens; from the number of an event on. */
+/* Streams the alert events that EVENTS lists, optionally resuming after an event number. */
 static void a_watch_of_events(void **state)
 {
     (void)protocol_say(
@@ -151,7 +151,7 @@ static void only_so_many_subscriptions(void **state)
     expect("SUBSCRIBE other\n", "-LIMIT too many subscriptions: at most 256 per connection\r\n");
 }
 
-/* ── the slow reader ── */
+/* ── slow consumers ── */
 
 static size_t count(const char *text, const char *part)
 {
@@ -179,7 +179,7 @@ static enum watch_result pump(struct watch *watch, size_t budget)
     return watch_pump(watch, &w.server, &out, budget);
 }
 
-/* In pieces, while instances come and go: at "live" the reader knows all that are there. */
+/* A snapshot is written in chunks. By the "live" marker, the client has received every instance. */
 static void a_snapshot_goes_on_where_it_stopped(void **state)
 {
     struct watch *watch;
@@ -206,10 +206,10 @@ static void a_snapshot_survives_the_end_of_where_it_stopped(void **state)
     populate(9);
     assert_int_equal(watch_new(&w.server, NULL, NULL, &watch), 0);
     buf_reset(&w.out);
-    assert_int_equal(pump(watch, 500), WATCH_MORE); /* s0 and the beginning of s1 */
+    assert_int_equal(pump(watch, 500), WATCH_MORE); /* Writes service s0 and part of s1. */
     buf_init(&seen, 0);
     buf_append(&seen, w.out.data, w.out.len);
-    /* its last instance goes, then its last service */
+    /* Remove the instance at the snapshot's cursor, and with it the whole service. */
     (void)protocol_say(&w, "DEREGISTER s1 i3\nDEREGISTER s1 i4\nDEREGISTER s1 i5\n");
     buf_reset(&w.out);
     while (pump(watch, 500) == WATCH_MORE)
@@ -235,15 +235,15 @@ static void a_reader_that_the_history_overtakes_is_told(void **state)
     populate(PROTOCOL_WORLD_HISTORY);
     assert_int_equal(watch_new(&w.server, NULL, &from, &watch), 0);
     buf_reset(&w.out);
-    assert_int_equal(pump(watch, 1), WATCH_MORE); /* one */
-    populate(2);                                  /* renewals: no change */
+    assert_int_equal(pump(watch, 1), WATCH_MORE); /* Writes one change. */
+    populate(2);                                  /* These are only renewals, which log no change. */
     assert_int_equal(pump(watch, 1), WATCH_MORE);
     (void)protocol_say(&w, "DEREGISTER s0 i0\nDEREGISTER s0 i1\nDEREGISTER s0 i2\n");
     assert_int_equal(pump(watch, 1), WATCH_LOST);
     watch_free(watch);
 }
 
-/* ── the history ── */
+/* ── change log ── */
 
 static struct effect change_of(struct service *s, struct instance *i, uint64_t revision)
 {
@@ -287,7 +287,7 @@ static void the_history_keeps_the_newest(void **state)
     description_unref(i.desc);
 }
 
-/* No copy of a name: the history begins anew, and who has not read that far is told. */
+/* If copying a service name fails, the change log restarts, and watchers that are behind get WATCH_LOST. */
 static void a_history_without_memory_forgets(void **state)
 {
     struct watch *watch;
@@ -323,10 +323,10 @@ static void a_watch_without_memory_is_refused(void **state)
     assert_int_equal(watch_new(&w.server, NULL, NULL, &watch), ERR_NOMEM);
     assert_true(heap_reset());
     assert_int_equal(watch_new_subscription(&w.server, &watch), 0);
-    heap_fail_at(0); /* the array */
+    heap_fail_at(0); /* Fail the allocation of the channel array. */
     assert_int_equal(watch_subscribe(watch, "web", false), ERR_NOMEM);
     assert_true(heap_reset());
-    heap_fail_at(1); /* the name */
+    heap_fail_at(1); /* Fail the copy of the channel name. */
     assert_int_equal(watch_subscribe(watch, "web", false), ERR_NOMEM);
     assert_true(heap_reset());
     assert_int_equal(watch_n_channels(watch), 0);

@@ -1,5 +1,5 @@
-/* Names that are built when they are asked for: what a worker sees of a cold name, what the control thread makes of it,
- * and that what nobody asks for costs nothing. */
+/* Tests building responses on demand: how a worker handles a cache miss, how the control thread serves the build
+ * request, and that names without queries cause no work. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stdio.h>
@@ -19,7 +19,7 @@
 
 static struct scene scene;
 
-/* ── the parts ── */
+/* ── ID filter and build request queue ── */
 
 static void test_roster_is_a_multiset(void **state)
 {
@@ -54,7 +54,7 @@ static void test_roster_is_a_multiset(void **state)
     retire_now(&batch);
 }
 
-/* Room is made in proportion, and given back. */
+/* The filter grows with the number of IDs and shrinks when they are removed. */
 static void test_roster_size(void **state)
 {
     struct roster *r = NULL;
@@ -79,7 +79,7 @@ static void test_want_ring(void **state)
 {
     static struct want_ring r;
     uint8_t name[] = {2, 'a', 'a', 0};
-    atomic_store(&r.posted, UINT32_MAX - 100); /* numbers wrap */
+    atomic_store(&r.posted, UINT32_MAX - 100); /* Start just before the counters wrap around. */
     atomic_store(&r.taken, UINT32_MAX - 100);
     atomic_store(&r.served, UINT32_MAX - 100);
     for (unsigned round = 0; round < 3; round++) {
@@ -87,7 +87,7 @@ static void test_want_ring(void **state)
             name[1] = (uint8_t)i;
             name[2] = (uint8_t)(i >> 8);
             assert_true(want_post(&r, name, sizeof(name), 0));
-            assert_true(want_post(&r, name, sizeof(name), 0)); /* wanted already */
+            assert_true(want_post(&r, name, sizeof(name), 0)); /* A duplicate request is not queued again. */
             assert_int_equal(atomic_load(&r.posted) - atomic_load(&r.taken), i + 1);
         }
         name[2] = UINT8_MAX;
@@ -104,7 +104,7 @@ static void test_want_ring(void **state)
     }
 }
 
-/* ── asking ── */
+/* ── queries ── */
 
 static void begin(void)
 {
@@ -116,11 +116,12 @@ static void add(const char *service, const char *id, uint32_t lease_ms)
     scene_add(&scene, service, &(struct scene_instance){.id = id, .address = "10.0.0.1", .lease_ms = lease_ms});
 }
 
-/* One look of a worker. Returns the rcode, or COLD. */
+/* Results of try_query() other than an RCODE: a cache miss whose build request was queued, and one that found the queue
+ * full. */
 #define COLD      1000u
 #define COLD_FULL 1001u
 
-static size_t last_len; /* of its answer */
+static size_t last_len; /* Length of the last response from try_query(). */
 
 static unsigned look(unsigned reader, const char *name, uint8_t round)
 {
@@ -178,7 +179,7 @@ static void test_two_workers_want_the_same(void **state)
     scene_fini(&scene);
 }
 
-/* Asked, gone, asked, back. */
+/* Repeatedly registers, updates and removes an instance, querying its name after each change. */
 static void test_life_of_an_id(void **state)
 {
     begin();
@@ -186,12 +187,13 @@ static void test_life_of_an_id(void **state)
     for (int i = 0; i < 3; i++) {
         assert_int_equal(look(0, "a.web.service.local", 0), DNS_NXDOMAIN);
         add("web", "a", 0);
-        assert_int_equal(look(0, "a.web.service.local", 0), i == 0 ? DNS_NXDOMAIN : COLD); /* at first no node of web */
+        /* In the first round, the service itself has not been published yet. */
+        assert_int_equal(look(0, "a.web.service.local", 0), i == 0 ? DNS_NXDOMAIN : COLD);
         scene_flush(&scene);
         scene_ask(&scene, "a.web.service.local", DNS_A);
         assert_int_equal(scene_header(scene.packet).an, 1);
-        scene_add(&scene, "web",
-                  &(struct scene_instance){.id = "a", .address = "10.0.0.2"}); /* hot: built with the turn */
+        /* The name is cached now, so the next flush rebuilds it without a build request. */
+        scene_add(&scene, "web", &(struct scene_instance){.id = "a", .address = "10.0.0.2"});
         scene_flush(&scene);
         assert_int_equal(look(0, "A.web.service.local", 0), DNS_NOERROR);
         assert_int_equal(scene.packet[last_len - 1], 2);
@@ -202,7 +204,7 @@ static void test_life_of_an_id(void **state)
     scene_fini(&scene);
 }
 
-/* Each id is known from its registration on, while the roster grows and shrinks. */
+/* Workers recognize each ID as soon as it is registered, even while the ID filter is resized. */
 static void test_ids_are_known_at_once(void **state)
 {
     enum { N = 300 };
@@ -227,7 +229,7 @@ static void test_ids_are_known_at_once(void **state)
     scene_fini(&scene);
 }
 
-/* Gone and back before anybody could see it. */
+/* The instance is removed and registered again between two flushes, so workers never see it missing. */
 static void test_hot_id_back_in_the_same_turn(void **state)
 {
     begin();
@@ -243,7 +245,7 @@ static void test_hot_id_back_in_the_same_turn(void **state)
     scene_fini(&scene);
 }
 
-/* A name that goes while it is wanted. */
+/* A name is removed while its build request is pending. */
 static void test_wanted_and_gone(void **state)
 {
     begin();
@@ -262,7 +264,7 @@ static void test_wanted_and_gone(void **state)
     scene_fini(&scene);
 }
 
-/* What does not exist is said by the worker: no want is posted. */
+/* Workers answer NXDOMAIN for nonexistent names without posting a build request. */
 static void test_flood_of_random_names(void **state)
 {
     begin();
@@ -285,7 +287,7 @@ static void test_flood_of_random_names(void **state)
     scene_fini(&scene);
 }
 
-/* A name that the roster takes for an id and that has no node all the same: a static name hides it. */
+/* The ID filter matches, but no response can be built because a static name hides the instance. */
 static void test_roster_is_wrong(void **state)
 {
     scene_init(&scene, &(struct scene_options){
@@ -300,11 +302,12 @@ static void test_roster_is_wrong(void **state)
         assert_int_equal(look(0, "a-b.web.service.local", 1), DNS_NXDOMAIN);
     }
     assert_int_equal(look(0, "a_b.web.service.local", 0), DNS_NOERROR);
-    assert_int_equal(look(0, "toid.service.local", 0), COLD); /* found at the end of the chain */
+    assert_int_equal(look(0, "toid.service.local", 0), COLD); /* The cache miss is for the CNAME's target. */
     scene_flush(&scene);
     assert_int_equal(look(0, "toid.service.local", 1), DNS_NOERROR);
     assert_int_equal(scene_header(scene.packet).an, 2);
-    assert_int_equal(look(0, "web-1.service.local", 0), DNS_NOERROR); /* hidden, with an id below */
+    /* The service is hidden by web_1, but its name exists because an instance name is below it. */
+    assert_int_equal(look(0, "web-1.service.local", 0), DNS_NOERROR);
     assert_int_equal(look(0, "d.web_1.service.local", 0), COLD);
     scene_remove(&scene, "web-1", "d");
     scene_flush(&scene);
@@ -326,7 +329,7 @@ static void test_too_many_wants(void **state)
         snprintf(name, sizeof(name), "s%d.service.local", i);
         assert_int_equal(look(0, name, 0), i < WANTS ? COLD : COLD_FULL);
     }
-    assert_int_equal(look(1, name, 0), COLD); /* each worker has its own */
+    assert_int_equal(look(1, name, 0), COLD); /* Each worker has its own queue. */
     scene_flush(&scene);
     for (int i = 0; i <= WANTS; i++) {
         snprintf(name, sizeof(name), "s%d.service.local", i);
@@ -335,7 +338,8 @@ static void test_too_many_wants(void **state)
     scene_fini(&scene);
 }
 
-/* Wants that are dear are spread over turns; the rest is work without a change. */
+/* Expensive build requests are spread over event loop iterations. While some remain, the publisher requests another
+ * iteration even if nothing has changed. */
 static void test_wants_of_a_turn_are_bounded(void **state)
 {
     enum { SERVICES = 8, EACH = 4000 };
@@ -372,7 +376,7 @@ static void test_cold_too_often(void **state)
     scene_fini(&scene);
 }
 
-/* ── cooling ── */
+/* ── eviction ── */
 
 static void test_cools_when_nobody_asks(void **state)
 {
@@ -384,7 +388,7 @@ static void test_cools_when_nobody_asks(void **state)
     scene_ask(&scene, "a.web.service.local", DNS_A);
     assert_int_equal(counts().hot, 2);
     assert_int_equal(counts().names, 2);
-    scene_advance(&scene, COOL_MS + 100); /* both were asked for since they were built */
+    scene_advance(&scene, COOL_MS + 100); /* Both names were queried after being built, so they stay. */
     assert_int_equal(counts().hot, 2);
     scene_ask(&scene, "web.service.local", DNS_A);
     assert_true(publish_next_ms(scene.publisher) <= scene.now_ms + COOL_MS);
@@ -393,7 +397,7 @@ static void test_cools_when_nobody_asks(void **state)
     assert_int_equal(counts().names, 1);
     assert_int_equal(look(0, "a.web.service.local", 0), COLD);
     assert_int_equal(look(0, "web.service.local", 0), DNS_NOERROR);
-    scene_advance(&scene, 2 * COOL_MS + 100); /* the wanted id is built, and cools, too */
+    scene_advance(&scene, 2 * COOL_MS + 100); /* The requested instance name is built, then also evicted. */
     assert_int_equal(counts().hot, 0);
     assert_true(publish_next_ms(scene.publisher) == UINT64_MAX);
     assert_int_equal(look(0, "web.service.local", 0), COLD);
@@ -431,7 +435,7 @@ static void test_changes_of_cold_names_cost_nothing(void **state)
     scene_fini(&scene);
 }
 
-/* PICK asks by id, too, whether the id is built or not. */
+/* PICK can select an instance by ID, whether or not its name is cached. */
 static void test_pick_by_id(void **state)
 {
     begin();
@@ -450,9 +454,9 @@ static void test_pick_by_id(void **state)
     scene_fini(&scene);
 }
 
-/* ── memory ── */
+/* ── allocation failures ── */
 
-/* The n-th allocation while a name becomes hot fails: whoever asks waits, and is answered when there is memory. */
+/* Fails each allocation of a lazy build in turn. The query stays deferred and is answered after a later flush. */
 static void test_want_without_memory(void **state)
 {
     static const char *const names[] = {"a.web.service.local", "web.service.local", "blue.web.service.local",
@@ -482,7 +486,7 @@ static void test_want_without_memory(void **state)
     assert_true(failures > 12);
 }
 
-/* The names below the id stand in the zone file: it exists for them already, with nothing of its own. */
+/* The zone file has a name below the instance's name, which therefore already exists as an empty non-terminal. */
 static void test_id_above_a_static_name(void **state)
 {
     scene_init(&scene, &(struct scene_options){.zones = {"x.a.web IN A 192.0.2.1\ntoid IN CNAME a.web\n"}});
@@ -506,9 +510,10 @@ static void test_id_above_a_static_name(void **state)
     scene_fini(&scene);
 }
 
-/* ── what a worker that stands still costs ── */
+/* ── stalled workers ── */
 
-/* Names that cool and are asked for again by the others are changes, too: what they replace is bounded. */
+/* Evicting and rebuilding names retires memory that cannot be freed while a worker is stalled. That memory must stay
+ * bounded. */
 static void test_cooling_beside_a_worker_that_stands_still(void **state)
 {
     enum { EACH = 2000, ROUNDS = 1000 };

@@ -1,5 +1,4 @@
-/* The publisher: what a change touches, TTLs and leases, memory running out at every point, readers beside the writer.
- */
+/* Tests the publisher: which names a change rebuilds, how leases limit TTLs, and allocation failures at every point. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stdio.h>
@@ -36,7 +35,7 @@ static unsigned answers(const char *name, uint16_t type)
     return scene_header(scene.packet).an;
 }
 
-/* TTL of the first answer. */
+/* Queries `name` and returns the TTL of the first answer record. */
 static uint32_t ttl(const char *name, uint16_t type)
 {
     assert_true(answers(name, type) > 0);
@@ -73,7 +72,7 @@ static void test_renewals_keep_the_ttl_up(void **state)
     add("web", "a", "10.0.0.1", 10000);
     add("web", "b", "10.0.0.2", 10000);
     scene_flush(&scene);
-    for (int i = 0; i < 40; i++) { /* renewed well before each TTL would be cut */
+    for (int i = 0; i < 40; i++) { /* Renew early enough that the leases never limit the TTL. */
         scene_advance(&scene, 1000);
         if (i % 4 == 3) {
             scene_renew(&scene, "web", "a");
@@ -95,8 +94,8 @@ static void test_late_renewal_raises_the_ttl_again(void **state)
     assert_int_equal(ttl("web.service.local", DNS_A), 1);
     scene_renew(&scene, "web", "a");
     scene_flush(&scene);
-    assert_int_equal(ttl("a.web.service.local", DNS_A), 5); /* at once */
-    scene_advance(&scene, 150);                             /* at the next look */
+    assert_int_equal(ttl("a.web.service.local", DNS_A), 5); /* The instance's own name is updated immediately. */
+    scene_advance(&scene, 150); /* Wait for the next periodic check of the service's leases. */
     assert_int_equal(ttl("web.service.local", DNS_A), 5);
     scene_fini(&scene);
 }
@@ -108,14 +107,14 @@ static void test_next_ms_says_when_to_look(void **state)
     add("web", "a", "10.0.0.1", 30000);
     assert_true(publish_next_ms(scene.publisher) <= scene.now_ms);
     scene_flush(&scene);
-    assert_true(publish_next_ms(scene.publisher) == UINT64_MAX); /* nobody asks */
+    assert_true(publish_next_ms(scene.publisher) == UINT64_MAX); /* No timer is needed while no name is cached. */
     answers("web.service.local", DNS_A);
     uint64_t next = publish_next_ms(scene.publisher);
     assert_true(next > scene.now_ms && next <= scene.now_ms + 25000);
     scene_fini(&scene);
 }
 
-/* ── what exists ── */
+/* ── name existence ── */
 
 static void test_names_come_and_go(void **state)
 {
@@ -132,7 +131,8 @@ static void test_names_come_and_go(void **state)
     assert_int_equal(rcode("_tcp.web.service.local", DNS_A), DNS_NOERROR);
     assert_int_equal(rcode("_tcp.service.local", DNS_A), DNS_NOERROR);
     assert_int_equal(rcode("_udp.web.service.local", DNS_A), DNS_NXDOMAIN);
-    scene_add(&scene, "web", &(struct scene_instance){.id = "a", .address = "10.0.0.1"}); /* without tag and port */
+    /* Register again without the tag and the named port. */
+    scene_add(&scene, "web", &(struct scene_instance){.id = "a", .address = "10.0.0.1"});
     scene_flush(&scene);
     assert_int_equal(rcode("blue.web.service.local", DNS_SRV), DNS_NXDOMAIN);
     assert_int_equal(rcode("_tcp.web.service.local", DNS_A), DNS_NXDOMAIN);
@@ -167,7 +167,7 @@ static void test_reload(void **state)
     assert_int_equal(scene_configure(&scene, &o), 0);
     assert_int_equal(rcode("web.service.local", DNS_A), DNS_REFUSED);
     assert_int_equal(answers("web.corp.example", DNS_A), 1);
-    o.zones[0] = "Web IN A 192.0.2.1\n"; /* a static name wins */
+    o.zones[0] = "Web IN A 192.0.2.1\n"; /* A static name takes precedence over the service. */
     assert_int_equal(scene_configure(&scene, &o), 0);
     assert_int_equal(answers("web.corp.example", DNS_SRV), 0);
     assert_int_equal(answers("a.web.corp.example", DNS_SRV), 1);
@@ -217,7 +217,7 @@ static void test_a_thousand_over_tcp(void **state)
     assert_false(ldns_pkt_tc(p));
     const ldns_rr_list *extra = ldns_pkt_additional(p);
     size_t n = ldns_rr_list_rr_count(extra);
-    assert_true(n > 400); /* as many as fit: owner names past offset 16383 are in full */
+    assert_true(n > 400); /* Additional records fill the rest; targets past offset 16383 cannot be compressed. */
     assert_true(len > DNS_TCP_MAX - 64);
     for (size_t i = 0; i < n; i++) {
         const ldns_rr *srv = ldns_rr_list_rr(ldns_pkt_answer(p), i), *a = ldns_rr_list_rr(extra, i);
@@ -227,7 +227,7 @@ static void test_a_thousand_over_tcp(void **state)
     scene_fini(&scene);
 }
 
-/* ── work ── */
+/* ── cost of changes ── */
 
 static void register_many(unsigned n)
 {
@@ -243,7 +243,7 @@ static void register_many(unsigned n)
     }
 }
 
-/* Visits of a flush: names built and instances looked at. */
+/* Flushes and returns the work done, counted as names built plus instances examined. */
 static uint64_t flush_visits(void)
 {
     uint64_t before = publish_visits(scene.publisher);
@@ -256,11 +256,11 @@ static void test_work_is_of_the_touched_names(void **state)
     enum { N = 1000 };
     begin();
     register_many(N);
-    /* own tags and ports, the rare ones, the service's: their nodes */
+    /* One visit for each unique tag, each unique port, the 100 shared tags and the service. */
     assert_int_equal(flush_visits(), 2 * N + 100 + 1);
     assert_int_equal(flush_visits(), 0);
     scene_add(&scene, "web", &(struct scene_instance){.id = "n1", .address = "10.1.1.1", .tags = {"own1", "rare1"}});
-    /* the port that is gone, the tag that only this one has: nobody asks for others */
+    /* Only the removed port and this instance's unique tag are visited, because no name is cached. */
     assert_int_equal(flush_visits(), 2);
     assert_int_equal(answers("web.service.local", DNS_A), 8);
     assert_int_equal(answers("rare7.web.service.local", DNS_A), 8);
@@ -269,7 +269,9 @@ static void test_work_is_of_the_touched_names(void **state)
         snprintf(id, sizeof(id), "n%u", 100 * i + 7);
         snprintf(own, sizeof(own), "own%u", 100 * i + 7);
         scene_add(&scene, "web", &(struct scene_instance){.id = id, .address = "10.1.1.1", .tags = {own, "rare7"}});
-        uint64_t visits = flush_visits(); /* the id, its tag, its port that is gone, rare7 of 10, the service */
+        /* The flush visits the instance's name, unique tag and removed port, the 10 instances of rare7, and all
+         * instances of the service. */
+        uint64_t visits = flush_visits();
         assert_true(visits >= N + N / 100 && visits <= N + N / 100 + 10);
     }
     scene_remove(&scene, "web", "n500");
@@ -288,7 +290,7 @@ static void drain(unsigned i, bool can_wait)
     scene.can_wait = false;
 }
 
-/* After it was built a large answer rests from changes that nobody waits for; others build it at once. */
+/* Rebuilds of a large response are throttled, unless a client is waiting for the change to be acknowledged. */
 static void test_large_answers_rest(void **state)
 {
     enum { N = 5000, REST_MS = 6 };
@@ -315,7 +317,7 @@ static void test_large_answers_rest(void **state)
     scene.now_ms += REST_MS;
     assert_int_equal(flush_visits(), 0);
     assert_true(publish_next_ms(scene.publisher) > scene.now_ms);
-    for (unsigned i = 0; i < N; i++) { /* the service ends while its answer rests */
+    for (unsigned i = 0; i < N; i++) { /* Remove the whole service while its rebuild is throttled. */
         char id[16];
         snprintf(id, sizeof(id), "n%u", i);
         scene.can_wait = true;
@@ -326,7 +328,7 @@ static void test_large_answers_rest(void **state)
     scene_fini(&scene);
 }
 
-/* A lease that ends soon has its own names looked at, and those it shares; not the service's other names. */
+/* Renewing a nearly expired lease updates only the names that include the instance, not the service's other names. */
 static void test_late_renewal_looks_at_its_names(void **state)
 {
     enum { N = 1000 };
@@ -340,7 +342,7 @@ static void test_late_renewal_looks_at_its_names(void **state)
         if (i != 7)
             scene_renew(&scene, "web", id);
     }
-    scene_advance(&scene, 9000); /* bounds come near and are looked at, one's stay */
+    scene_advance(&scene, 9000); /* The original expiry time approaches; only n7 has not been renewed. */
     scene_flush(&scene);
     assert_int_equal(ttl("own7.web.service.local", DNS_A), 1);
     assert_int_equal(ttl("web.service.local", DNS_A), 1);
@@ -354,7 +356,8 @@ static void test_late_renewal_looks_at_its_names(void **state)
     scene_fini(&scene);
 }
 
-/* Instances that change come back to their places: among those of a new tag too, whatever the order they got it in. */
+/* Updated instances keep their registration order. This also holds under a new tag, regardless of the order in which
+ * they received the tag. */
 static void test_carriers_keep_the_order_of_registration(void **state)
 {
     begin();
@@ -391,7 +394,7 @@ static void test_carriers_keep_the_order_of_registration(void **state)
     scene_fini(&scene);
 }
 
-/* ── memory ── */
+/* ── allocation failures ── */
 
 static void change_everything(unsigned round)
 {
@@ -426,7 +429,7 @@ static void expect_everything(unsigned round)
     assert_int_equal(rcode("one.db.service.local", DNS_A), round % 2 == 0 ? DNS_NOERROR : DNS_NXDOMAIN);
 }
 
-/* The n-th allocation of a flush fails: an error, and the next flush makes up for it. */
+/* Fails each allocation of a flush in turn. The next flush must complete the work. */
 static void test_flush_without_memory(void **state)
 {
     begin();
@@ -443,7 +446,7 @@ static void test_flush_without_memory(void **state)
         if (rc != 0) {
             assert_int_equal(rc, ERR_NOMEM);
             assert_true(publish_next_ms(scene.publisher) <= scene.now_ms + 1000);
-            rcode("web.service.local", DNS_A); /* whatever it says, it is sound */
+            rcode("web.service.local", DNS_A); /* The response may be outdated, but querying must be safe. */
         }
         assert_int_equal(scene_flush(&scene), 0);
         expect_everything(round);
@@ -453,8 +456,8 @@ static void test_flush_without_memory(void **state)
     scene_fini(&scene);
 }
 
-/* The n-th allocation while effects are taken in fails: nothing is lost. Driven straight, so that the registry has
- * memory. */
+/* Fails each allocation in turn while the publisher processes registry effects; no change may be lost. The registry's
+ * own allocations succeed. */
 static void test_effects_without_memory(void **state)
 {
     begin();
@@ -490,7 +493,7 @@ static void test_reload_without_memory(void **state)
     }
     assert_true(failures > 10);
     expect_everything(0);
-    assert_int_equal(answers("www.service.local", DNS_A), 3); /* the link and both addresses */
+    assert_int_equal(answers("www.service.local", DNS_A), 3); /* The CNAME and two A records. */
     assert_int_equal(answers("web.corp.example", DNS_A), 2);
     scene_fini(&scene);
 }
@@ -500,7 +503,7 @@ static void test_queries_allocate_nothing(void **state)
     begin();
     change_everything(0);
     scene_flush(&scene);
-    expect_everything(0); /* built now */
+    expect_everything(0); /* Warm up, so that all names are cached. */
     unsigned long before = heap_calls();
     expect_everything(0);
     rcode("nowhere.service.local", DNS_A);

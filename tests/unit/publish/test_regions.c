@@ -1,4 +1,4 @@
-/* Regions: where an address is, and what clients of each region are answered. */
+/* Tests regions: mapping addresses to regions, and the responses that each region's clients receive. */
 #include "config.h" /* _GNU_SOURCE */
 
 #include <arpa/inet.h>
@@ -18,7 +18,7 @@
 static struct config_region configured[3];
 static struct scene scene;
 
-/* ── where an address is ── */
+/* ── address lookup ── */
 
 static void add_subnet(struct config_region *r, const char *address, uint8_t prefix_len)
 {
@@ -37,7 +37,7 @@ static bool is_in(const struct config_network *n, const uint8_t *address)
     return true;
 }
 
-/* The number that the longest subnet gives it. */
+/* Reference implementation: finds the address's region number by a linear longest-prefix match. */
 static uint8_t naively(const struct regions *r, const struct config_region *from, size_t n, const uint8_t *address,
                        bool is_v6)
 {
@@ -53,7 +53,7 @@ static uint8_t naively(const struct regions *r, const struct config_region *from
     return region;
 }
 
-/* Few different bytes, so that subnets lie in each other and addresses at their edges. */
+/* Uses only a few byte values, so that subnets often nest and addresses fall on their boundaries. */
 static void draw_address(struct rng *rng, uint8_t out[16])
 {
     static const uint8_t bytes[] = {0, 1, 0x7f, 0x80, 0xff};
@@ -80,7 +80,7 @@ static bool is_taken(const struct config_region *from, size_t n, const struct co
     return is;
 }
 
-/* All addresses with these leading bits are in the region, and with one bit less they are not. */
+/* Asserts that random addresses within the returned scope prefix map to the same region as `address`. */
 static void check_scope(struct rng *rng, const struct regions *r, const uint8_t *address, bool is_v6)
 {
     uint8_t scope, other[16], region = regions_at_scope(r, address, is_v6 ? 16 : 4, &scope);
@@ -125,9 +125,9 @@ static void test_addresses(void **state)
     }
 }
 
-/* ── answers ── */
+/* ── responses ── */
 
-/* eu has 10.1.0.0/16, us 10.2.0.0/16, ap 10.3.0.0/16; eu's clients go to us first. */
+/* Configures the regions EU (10.1.0.0/16), US (10.2.0.0/16) and AP (10.3.0.0/16). US is the fallback for EU. */
 static struct scene_options three_regions(void)
 {
     static const char *const names[] = {"us", "eu", "ap"};
@@ -151,7 +151,7 @@ static void add(const char *id, const char *address, const char *region)
     scene_report(&scene, "web", id, CHECK_PASSING);
 }
 
-/* Six instances: two in each region, one of them by its address, the other by what it says. */
+/* Registers two instances per region: one located by its address, the other by an explicit region attribute. */
 static void begin(void)
 {
     struct scene_options o = three_regions();
@@ -167,8 +167,9 @@ static void begin(void)
 
 struct asked {
     size_t len;
-    unsigned n;                              /* records in the answer */
-    char first[INET6_ADDRSTRLEN], all[1024]; /* addresses; `all` with those of the additional records */
+    unsigned n; /* Number of answer records. */
+    /* The first address, and all addresses including those in the additional section. */
+    char first[INET6_ADDRSTRLEN], all[1024];
 };
 
 static void read_addresses(struct asked *a)
@@ -212,13 +213,13 @@ static struct asked ask_from(const char *client)
     return ask(&(struct scene_query){.from = client});
 }
 
-/* In the order of their names. */
+/* These three tables are indexed by region, in alphabetical order. */
 static const char *const regions[] = {"ap", "eu", "us"};
 static const char *const clients[] = {"10.3.9.9", "10.1.9.9", "10.2.9.9"};
 static const char *const members[][2] = {
     {"10.3.0.1", "192.168.3.2"}, {"10.1.0.1", "192.168.1.2"}, {"10.2.0.1", "192.168.2.2"}};
 
-/* Which region's instances are in the answer, and nobody else's. */
+/* Returns the region of the instances in the response, or -1 if there are none. Fails if they span several regions. */
 static int home_of(const struct asked *a)
 {
     int home = -1;
@@ -251,13 +252,13 @@ static void test_clients_stay_at_home(void **state)
     scene_fini(&scene);
 }
 
-/* Asking in turn, the clients of each region get its instances first in turn. */
+/* Each region has its own rotation, so interleaved queries from other regions do not disturb it. */
 static void test_rotation_by_region(void **state)
 {
     begin();
     char last[3][INET6_ADDRSTRLEN] = {""};
     for (int i = 0; i < 30; i++) {
-        if (i == 15) { /* another answer, the same rotation */
+        if (i == 15) { /* Force a rebuild, which must preserve the rotation. */
             scene_add(&scene, "web",
                       &(struct scene_instance){.id = "more", .address = "10.9.0.1,2001:db8::1", .region = "nowhere"});
             scene_remove(&scene, "web", "more");
@@ -272,7 +273,7 @@ static void test_rotation_by_region(void **state)
     scene_fini(&scene);
 }
 
-/* One look of a worker: is the answer there? */
+/* Queries `name` once from `client`. Returns true on a cache hit. */
 static bool is_built(const char *name, const char *client)
 {
     uint8_t from[4];
@@ -284,7 +285,7 @@ static bool is_built(const char *name, const char *client)
     return item.again == 0;
 }
 
-/* A region's answers are there while its clients ask, and for names where it matters. */
+/* A regional response is cached only while that region's clients query it, and only for names that vary by region. */
 static void test_built_for_who_asks(void **state)
 {
     begin();
@@ -305,7 +306,7 @@ static void test_built_for_who_asks(void **state)
     scene_fini(&scene);
 }
 
-/* How many of 6,400 questions of the clients of `from` are answered with instances of each region. */
+/* Sends 6,400 queries from region `from` and counts how many are directed to each region. */
 static void count_homes(int from, unsigned counts[3])
 {
     memset(counts, 0, 3 * sizeof(counts[0]));
@@ -322,11 +323,12 @@ static void test_spilling(void **state)
     enum { AP, EU, US };
     unsigned counts[3];
     begin();
-    scene_report(&scene, "web", "eu1", CHECK_CRITICAL); /* half of eu: what is left takes 1/0.7 of its part */
+    /* Half of EU fails. With a threshold of 70%, the remaining instance takes 1/0.7 of its normal load. */
+    scene_report(&scene, "web", "eu1", CHECK_CRITICAL);
     assert_int_equal(scene_flush(&scene), 0);
     count_homes(EU, counts);
-    assert_in_range(counts[EU], 4300, 4850);         /* 46 of 64 */
-    assert_int_equal(counts[EU] + counts[US], 6400); /* near */
+    assert_in_range(counts[EU], 4300, 4850);         /* About 46/64 of the queries stay in EU. */
+    assert_int_equal(counts[EU] + counts[US], 6400); /* The rest go to the fallback region. */
     count_homes(AP, counts);
     assert_int_equal(counts[AP], 6400);
     scene_report(&scene, "web", "eu2", CHECK_CRITICAL);
@@ -342,7 +344,7 @@ static void test_spilling(void **state)
     scene_fini(&scene);
 }
 
-/* Clients of eu ask, and of us, for `minutes`. */
+/* Advances time by `minutes`, querying from EU once a minute to keep the names cached. */
 static void live(int minutes)
 {
     for (; minutes > 0; minutes--) {
@@ -360,7 +362,7 @@ static void add_leased(const char *id, const char *address, const char *region, 
                   .id = id, .address = address, .region = region, .lease_ms = lease_ms, .tags = {"blue"}});
 }
 
-/* Of `name`, how many of 6,400 questions of eu's clients stay at home? */
+/* Sends 6,400 queries for `name` from EU and returns how many are answered with EU instances. */
 static unsigned stay_at_home(const char *name)
 {
     unsigned n = 0;
@@ -371,7 +373,8 @@ static unsigned stay_at_home(const char *name)
     return n;
 }
 
-/* Instances whose leases end are no longer registered, but their clients still ask; under all names that they had. */
+/* An expired instance counts as lost capacity for about an hour, under every name it had, because its clients are still
+ * there. */
 static void test_lost_instances_are_remembered(void **state)
 {
     struct scene_options o = three_regions();
@@ -390,7 +393,8 @@ static void test_lost_instances_are_remembered(void **state)
     scene_fini(&scene);
 }
 
-/* What operators do every day: new ones under other ids, broken ones that never passed, and draining. */
+/* Routine operations do not count as lost capacity: replacements under new IDs, instances that never became healthy,
+ * and deregistration after a drain. */
 static void test_ordinary_restarts_are_no_loss(void **state)
 {
     begin();
@@ -404,14 +408,15 @@ static void test_ordinary_restarts_are_no_loss(void **state)
     assert_int_equal(stay_at_home("web.service.local"), 6400);
     scene_drain(&scene, "web", "eu1", false);
     assert_int_equal(scene_flush(&scene), 0);
-    assert_in_range(stay_at_home("web.service.local"), 4300, 4850); /* who is drained still has clients */
+    /* A draining instance counts as unavailable capacity until it is deregistered. */
+    assert_in_range(stay_at_home("web.service.local"), 4300, 4850);
     scene_remove(&scene, "web", "eu1");
     assert_int_equal(scene_flush(&scene), 0);
     assert_int_equal(stay_at_home("web.service.local"), 6400);
     scene_fini(&scene);
 }
 
-/* A want is use: the name does not cool in the flush that takes it. */
+/* A build request counts as a use, so the flush that serves it must not evict the name. */
 static void test_a_name_that_cools_is_still_found(void **state)
 {
     struct scene_options o = three_regions();
@@ -420,13 +425,14 @@ static void test_a_name_that_cools_is_still_found(void **state)
               &(struct scene_instance){.id = "a", .address = "192.168.0.9", .reached_by = {{"us", "198.51.100.9"}}});
     assert_int_equal(scene_flush(&scene), 0);
     assert_int_equal(ask(&(struct scene_query){.name = "a.nat.service.local", .from = clients[1]}).n, 1);
-    scene_advance(&scene, 60000); /* looks, and forgets that it was asked for */
+    scene_advance(&scene, 60000); /* The eviction sweep clears the name's "recently used" flag. */
     scene.now_ms += 60000;
     assert_int_equal(ask(&(struct scene_query){.name = "a.nat.service.local", .from = clients[2]}).n, 1);
     scene_fini(&scene);
 }
 
-/* eu has IPv6 alone, us IPv4 alone: clients of eu without IPv6 go to us, nobody leaves home for IPv6. */
+/* EU has only IPv6 and US only IPv4. Type A queries from EU fall back to US, but AAAA queries from US do not leave the
+ * region. */
 static void test_other_families(void **state)
 {
     struct scene_options o = three_regions();
@@ -440,7 +446,8 @@ static void test_other_families(void **state)
     scene_fini(&scene);
 }
 
-/* An instance without a region is at home everywhere; nobody at all is as without regions. */
+/* An instance without a region is local to every region. A service without healthy instances gets the same empty
+ * response as without regions. */
 static void test_in_no_region(void **state)
 {
     begin();
@@ -456,7 +463,7 @@ static void test_in_no_region(void **state)
     scene_fini(&scene);
 }
 
-/* ADDR: what a region's clients are told in place of the instance's own address, in all answers. */
+/* The ADDR attribute replaces the instance's address in all responses to the clients of one region. */
 static void test_addresses_for_a_region(void **state)
 {
     static const char *const names[] = {"nat.service.local", "a.nat.service.local"};
@@ -478,7 +485,7 @@ static void test_addresses_for_a_region(void **state)
     scene_fini(&scene);
 }
 
-/* The clients of eu reach us by other addresses, ap's do not: both are sent there. */
+/* Both EU and AP spill over to a US instance. Only EU clients get the alternative address that it has for EU. */
 static void test_addresses_while_spilling(void **state)
 {
     struct scene_options o = three_regions();
@@ -499,7 +506,7 @@ static void test_addresses_while_spilling(void **state)
     scene_fini(&scene);
 }
 
-/* A change costs what there is to answer, not a body for each two regions. */
+/* The cost of a change is linear in the number of regions: there is no response template per pair of regions. */
 static void test_many_regions(void **state)
 {
     enum { N = CONFIG_REGIONS_MAX };
@@ -530,7 +537,7 @@ static void test_many_regions(void **state)
     scene_fini(&scene);
 }
 
-/* PICK gives what DNS would: half of eu is lost, so some of its clients are sent to us. */
+/* PICK follows the same rules as DNS: when half of EU fails, some EU clients are sent to US. */
 static void test_pick(void **state)
 {
     enum { AP, EU, US };
@@ -550,7 +557,7 @@ static void test_pick(void **state)
         scene_report(&scene, "web", "eu1", CHECK_CRITICAL);
         assert_int_equal(scene_flush(&scene), 0);
     }
-    assert_in_range(counts[EU], 1400, 1660); /* 46 of 64 of 2133 */
+    assert_in_range(counts[EU], 1400, 1660); /* About 46/64 of the 2133 requests from EU. */
     scene_fini(&scene);
 }
 
@@ -565,7 +572,8 @@ static void expect_region(const char *id, const char *address, const char *said,
     description_unref(d);
 }
 
-/* Where nothing tells where an instance is, it is where it was, else where the server is. */
+/* If neither an attribute nor the address determines the region, an instance keeps its previous region or gets the
+ * server's. */
 static void test_region_of_a_registration(void **state)
 {
     begin();
@@ -589,8 +597,8 @@ static void test_own_region_and_reload(void **state)
     assert_int_equal(scene_configure(&scene, &o), 0);
     struct asked a = ask_from("172.16.0.1");
     assert_int_equal(home_of(&a), 2);
-    add_subnet(&configured[0], "172.16.0.0", 16); /* us */
-    configured[1].subnets[0].address[1] = 9;      /* eu moves away: its first instance with it */
+    add_subnet(&configured[0], "172.16.0.0", 16); /* Add a subnet to US. */
+    configured[1].subnets[0].address[1] = 9;      /* Move EU to 10.9.0.0/16, which leaves eu1 without a region. */
     assert_int_equal(scene_configure(&scene, &o), 0);
     a = ask_from("10.9.0.1");
     assert_int_equal(a.n, 2);
@@ -603,11 +611,11 @@ static void test_own_region_and_reload(void **state)
 
 /* ── EDNS Client Subnet ── */
 
-/* Of the option that the answer ends with; -1: there is none. */
+/* Returns the scope prefix length of the ECS option at the end of the response, or -1 if there is no such option. */
 static int scope_told(size_t len)
 {
     static const uint8_t head[] = {0, DNS_OPTION_SUBNET, 0};
-    /* without an address, else of three octets */
+    /* The option is 8 bytes long without an address, and 11 bytes with a three-octet address. */
     const uint8_t *at = memmem(scene.packet + len - 8, 8, head, sizeof(head));
     at = at != NULL ? at : memmem(scene.packet + len - 11, 11, head, sizeof(head));
     return at != NULL ? at[4 + SUBNET_SCOPE_AT] : -1;
@@ -623,17 +631,17 @@ static void test_client_subnet(void **state)
         assert_int_equal(home_of(&a), 2);
         assert_int_equal(scope_told(a.len), 16);
     }
-    q.subnet = "10.0.0.0/8"; /* not specific enough */
+    q.subnet = "10.0.0.0/8"; /* Shorter than the regions' /16 subnets. */
     assert_int_equal(scope_told(ask(&q).len), 16);
-    q.subnet = "0.0.0.0/0"; /* it is not to be told: the resolver is the client */
+    q.subnet = "0.0.0.0/0"; /* The client opts out of ECS, so the resolver's address is used. */
     struct asked a = ask(&q);
     assert_int_equal(a.n, 6);
     assert_int_equal(scope_told(a.len), 0);
     q.subnet = "10.2.3.0/24";
-    q.name = "no.service.local"; /* for everybody */
+    q.name = "no.service.local"; /* NXDOMAIN applies to all clients, so its scope is 0. */
     assert_int_equal(scope_told(ask(&q).len), 0);
     q.name = NULL;
-    q.from = clients[1]; /* not believed */
+    q.from = clients[1]; /* ECS is ignored unless it comes from a trusted resolver. */
     a = ask(&q);
     assert_int_equal(home_of(&a), 1);
     assert_int_equal(scope_told(a.len), -1);
@@ -646,12 +654,12 @@ static void test_malformed_subnet(void **state)
         const char *bytes;
         uint8_t len;
     } bad[] = {
-        {"\0\1\30\0\12\2", 6},       /* an octet is missing */
-        {"\0\1\30\0\12\2\3\0", 8},   /* one too many */
-        {"\0\1\30\10\12\2\3", 7},    /* a scope */
-        {"\0\1\27\0\12\2\3", 7},     /* bits behind the prefix */
-        {"\0\1\41\0\12\2\3\0\0", 9}, /* 33 bits */
-        {"\0\3\10\0\12", 5},         /* no family */
+        {"\0\1\30\0\12\2", 6},       /* The address is one octet too short. */
+        {"\0\1\30\0\12\2\3\0", 8},   /* The address is one octet too long. */
+        {"\0\1\30\10\12\2\3", 7},    /* The scope is not zero. */
+        {"\0\1\27\0\12\2\3", 7},     /* Address bits are set beyond the prefix. */
+        {"\0\1\41\0\12\2\3\0\0", 9}, /* An IPv4 prefix of 33 bits. */
+        {"\0\3\10\0\12", 5},         /* Unknown address family. */
         {"\0\1\30", 3},
         {"\0\2\200\0\1\1\1\1\1\1\1\1\1\1\1\1\1\1\1\1\1", 21},
     };
@@ -679,7 +687,7 @@ static void test_malformed_subnet(void **state)
     scene_fini(&scene);
 }
 
-/* ── without memory ── */
+/* ── allocation failures ── */
 
 static void test_without_memory(void **state)
 {

@@ -1,4 +1,5 @@
-/* What a reload costs and changes: nothing is built when no name changed, all of it when one did. */
+/* Tests the effect and cost of a reload: nothing is rebuilt if the DNS data is unchanged, and everything is rebuilt
+ * otherwise. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stdio.h>
@@ -17,7 +18,7 @@
 
 static struct scene scene;
 
-/* Of constants alone: a const struct is none to clang. */
+/* A macro, because clang does not accept a const struct in a static initializer. */
 #define POLICY                                                                                                         \
     {                                                                                                                  \
         .ttl_s = 5, .max_answers = 8, .answer = ANSWER_FEW, .order = ORDER_ROTATE                                      \
@@ -42,7 +43,8 @@ static const char *service_name(unsigned n, const char *domain)
     return text;
 }
 
-/* Two instances each; N_HOT of the services are asked for: three visits to build one, one for a cold one. */
+/* Registers `n` services with two instances each and queries the first N_CACHED. Rebuilding costs three visits for a
+ * cached service and one for an uncached service. */
 static void add_services(unsigned n)
 {
     for (unsigned i = 0; i < n; i++) {
@@ -68,7 +70,7 @@ static struct scene_header ask(const char *name, uint16_t type, uint16_t class)
     return scene_header(scene.packet);
 }
 
-/* The last byte of the first address. */
+/* Queries `name` and returns the last octet of the first address in the response. */
 static unsigned first_address(const char *name)
 {
     assert_true(ask(name, DNS_A, DNS_IN).an > 0);
@@ -96,7 +98,7 @@ static void test_nothing_changed(void **state)
     o.zones[0] = "; a comment\n\n$TTL 1m\nwww.service.local. A 192.0.2.1\n\n A 192.0.2.2\nmail MX 10 www\n";
     assert_int_equal(reload_visits(&o), 0);
     assert_true(answers_retired(scene.answers) == retired);
-    for (unsigned i = 0; i < N_HOT; i++) /* turns go on where they were */
+    for (unsigned i = 0; i < N_HOT; i++) /* The rotation continues where it left off. */
         assert_int_equal(first_address(service_name(i, ".service.local")), 3 - last[i]);
     publish_counts(scene.publisher, &after);
     assert_true(after.wants == before.wants && after.hot == N_HOT);
@@ -122,7 +124,7 @@ static void test_limits_take_effect(void **state)
     scene_fini(&scene);
 }
 
-/* ── what makes another world ── */
+/* ── changes that require a new snapshot ── */
 
 static const uint8_t ns_v4[2][4] = {{192, 0, 2, 53}, {192, 0, 2, 54}};
 static const uint8_t ns_v6[1][16] = {{0x20, 1, 0xd, 0xb8, [15] = 0x53}};
@@ -150,7 +152,8 @@ static uint64_t configure_visits(const struct publish_options *o)
     return publish_visits(scene.publisher) - before;
 }
 
-/* From `base` to `other` and back. */
+/* Switches from `base` to `other` and back. Each switch must rebuild the names; reapplying the same options must
+ * not. */
 static void expect_new_world(const struct publish_options *base, const struct publish_options *other)
 {
     assert_true(configure_visits(other) >= N_HOT);
@@ -193,7 +196,7 @@ static void test_options_in_answers(void **state)
     for (unsigned i = 0; i < 9; i++)
         expect_new_world(&base, &o[i]);
     struct publish_options floor = base;
-    floor.ttl_min_s = 0; /* is 1 */
+    floor.ttl_min_s = 0; /* 0 is treated as 1, so nothing changes. */
     assert_int_equal(configure_visits(&floor), 0);
     struct publish_domain turned[2] = {two[1], two[0]};
     assert_true(configure_visits(&o[8]) >= N_HOT);
@@ -208,13 +211,13 @@ static void test_static_records(void **state)
     begin();
     add_services(N_HOT);
     static const char *const others[] = {
-        "$TTL 60\nwww A 192.0.2.1\nwww A 192.0.2.3\nmail MX 10 www\n", /* an address */
-        "$TTL 60\nwww A 192.0.2.2\nwww A 192.0.2.1\nmail MX 10 www\n", /* the order */
-        "$TTL 61\nwww A 192.0.2.1\nwww A 192.0.2.2\nmail MX 10 www\n", /* the TTL */
-        "$TTL 60\nwwx A 192.0.2.1\nwwx A 192.0.2.2\nmail MX 10 www\n", /* an owner */
-        "$TTL 60\nwww A 192.0.2.1\nwww A 192.0.2.2\nmail MX 11 www\n", /* a number */
-        "$TTL 60\nwww A 192.0.2.1\nwww A 192.0.2.2\nmail MX 10 wwW\n", /* the case of a target */
-        "$TTL 60\nwww A 192.0.2.1\nwww A 192.0.2.2\n",                 /* one less */
+        "$TTL 60\nwww A 192.0.2.1\nwww A 192.0.2.3\nmail MX 10 www\n", /* Different address. */
+        "$TTL 60\nwww A 192.0.2.2\nwww A 192.0.2.1\nmail MX 10 www\n", /* Different record order. */
+        "$TTL 61\nwww A 192.0.2.1\nwww A 192.0.2.2\nmail MX 10 www\n", /* Different TTL. */
+        "$TTL 60\nwwx A 192.0.2.1\nwwx A 192.0.2.2\nmail MX 10 www\n", /* Different owner name. */
+        "$TTL 60\nwww A 192.0.2.1\nwww A 192.0.2.2\nmail MX 11 www\n", /* Different MX preference. */
+        "$TTL 60\nwww A 192.0.2.1\nwww A 192.0.2.2\nmail MX 10 wwW\n", /* Different case in the MX target. */
+        "$TTL 60\nwww A 192.0.2.1\nwww A 192.0.2.2\n",                 /* One record removed. */
         "$TTL 60\nwww A 192.0.2.1\nwww A 192.0.2.2\nmail MX 10 www\nmail TXT x\n",
         "",
     };
@@ -274,7 +277,8 @@ static void test_policies(void **state)
     other.ttl_s = 40;
     scene_policy(&scene, &other, NULL, 0);
     uint64_t before = publish_visits(scene.publisher);
-    assert_int_equal(scene_configure(&scene, &options), 0); /* at once, without a flush; those that are asked for */
+    /* The reload itself rebuilds the cached names, without a flush. */
+    assert_int_equal(scene_configure(&scene, &options), 0);
     assert_int_equal(publish_visits(scene.publisher) - before, N_HOT * 3);
     assert_int_equal(ttl("s3.service.local"), 40);
     assert_int_equal(ttl("s99.service.local"), 40);
@@ -285,7 +289,8 @@ static void test_policies(void **state)
     scene_fini(&scene);
 }
 
-/* Where nobody is served names of aliases are not there: other nodes for all, hot or cold, and back. */
+/* With on_empty = nxdomain, the SRV aliases of a service without served instances do not exist. Changing this policy
+ * must therefore update uncached names too. */
 static void test_policy_of_nodes(void **state)
 {
     begin();
@@ -304,7 +309,7 @@ static void test_policy_of_nodes(void **state)
     scene_fini(&scene);
 }
 
-/* ── memory ── */
+/* ── allocation failures ── */
 
 static void test_without_memory(void **state)
 {
@@ -328,7 +333,7 @@ static void test_without_memory(void **state)
     scene_fini(&scene);
 }
 
-/* What is marked and cannot be built is left to the next flush: the configuration itself needs no more memory. */
+/* If rebuilding a dirty name runs out of memory, the reload still succeeds and the next flush rebuilds the name. */
 static void test_marked_without_memory(void **state)
 {
     begin();

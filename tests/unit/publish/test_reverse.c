@@ -1,4 +1,4 @@
-/* The names of addresses: which instances they lead to, for how long, and what questions for them cost. */
+/* Tests reverse lookups: which instances the PTR records name, their TTLs, and the cost of PTR queries. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stdio.h>
@@ -16,12 +16,12 @@
 
 static struct scene scene;
 
-/* ── the set of addresses ── */
+/* ── address index ── */
 
 #define HASHES 6
 #define CROWD  40
 
-static const struct instance *instance_at(size_t k) /* nothing of it is looked at */
+static const struct instance *instance_at(size_t k) /* A fake pointer that is never dereferenced. */
 {
     return (const void *)(uintptr_t)((k + 1) * 16);
 }
@@ -41,7 +41,7 @@ static bool see(void *arg, struct instance *i)
     return true;
 }
 
-/* Many come to few addresses and go again; now and then there is no memory. */
+/* Randomly adds and removes many instances at a few addresses, with occasional allocation failures. */
 static void test_set_is_exact(void **state)
 {
     struct addresses *a = calloc(1, sizeof(*a));
@@ -51,7 +51,7 @@ static void test_set_is_exact(void **state)
     for (int i = 0; i < 60000; i++) {
         bool is_growing = i / 2000 % 2 == 0;
         uint32_t h = rng_below(&rng, HASHES), k = rng_below(&rng, CROWD);
-        uint32_t hash = h * 3 + (h % 2) * (1U << 19); /* some neighbours, some in another shard */
+        uint32_t hash = h * 3 + (h % 2) * (1U << 19); /* Some hashes are close together; others are in another shard. */
         if (rng_below(&rng, 10) < (is_growing ? 8U : 2U)) {
             heap_fail_at(rng_below(&rng, 8) == 0 ? 0 : 1000);
             int rc = addresses_add(a, hash, instance_at(k), &batch);
@@ -89,11 +89,11 @@ static void test_set_is_small(void **state)
     assert_int_equal(heap_live(), live);
 }
 
-/* ── asking ── */
+/* ── queries ── */
 
 #define NAME "5.0.0.10.in-addr.arpa"
 
-/* "RCODE target/ttl ..." */
+/* Formats the last response as "RCODE target/ttl ...". */
 static const char *told(size_t len)
 {
     static char text[2048];
@@ -139,11 +139,11 @@ static void test_both_addresses_lead_to_the_instance(void **state)
     assert_string_equal(ask("6.0.0.10.in-addr.arpa"), "REFUSED");
     assert_string_equal(ask("x." NAME), "REFUSED");
     assert_string_equal(ask("0.0.10.in-addr.arpa"), "REFUSED");
-    assert_string_equal(told(scene_ask(&scene, NAME, DNS_A)), "NOERROR"); /* no data */
+    assert_string_equal(told(scene_ask(&scene, NAME, DNS_A)), "NOERROR"); /* NODATA for types other than PTR. */
     scene_fini(&scene);
 }
 
-/* What is told follows the registry with each turn, in order of registration, whatever the states. */
+/* Each flush updates the PTR records. They list instances in registration order, regardless of their state. */
 static void test_many_at_one_address(void **state)
 {
     char id[16], expected[1024] = "NOERROR";
@@ -165,14 +165,14 @@ static void test_many_at_one_address(void **state)
     }
     scene_flush(&scene);
     assert_string_equal(ask(NAME), "NOERROR n18.web.service.local./5 n19.db.service.local./5");
-    add("web", "n18", "10.0.0.6"); /* moves */
+    add("web", "n18", "10.0.0.6"); /* The instance changes its address. */
     scene_flush(&scene);
     assert_string_equal(ask(NAME), "NOERROR n19.db.service.local./5");
     assert_string_equal(ask("6.0.0.10.in-addr.arpa"), "NOERROR n18.web.service.local./5");
     scene_fini(&scene);
 }
 
-/* With the longest names it still fits into an answer without EDNS. */
+/* Even with names of maximum length, the response fits in 512 bytes and does not set TC. */
 static void test_answers_are_never_cut(void **state)
 {
     char service[63], id[64];
@@ -208,7 +208,7 @@ static void test_end_of_a_lease(void **state)
     scene_fini(&scene);
 }
 
-/* Where a reverse zone is served, its names win, and addresses without one have their instances. */
+/* In a configured reverse zone, static records take precedence. Other addresses resolve to their instances. */
 static void test_a_static_name_wins(void **state)
 {
     static const struct scene_options o = {
@@ -241,9 +241,9 @@ static void test_a_static_name_wins(void **state)
     scene_fini(&scene);
 }
 
-/* ── what it costs ── */
+/* ── cost ── */
 
-/* One look of a worker whose clients may have questions forwarded. */
+/* Processes one PTR query as a worker with forwarding enabled, without waiting for a lazy build. */
 static struct answer_item look(const char *name, uint8_t round)
 {
     struct answer_request rq = {.now_ms = scene.now_ms + SCENE_LAG_MS, .round = round};
@@ -273,11 +273,11 @@ static void test_strangers_never_reach_the_control_thread(void **state)
         assert_true(item.outside > 0 || item.again > 0);
         n_wanted += item.again > 0;
     }
-    assert_in_range(n_wanted, 0, 2); /* 5000 * 100000 / 2^32 are expected */
+    assert_in_range(n_wanted, 0, 2); /* The expected number of hash collisions is 5000 * 100000 / 2^32. */
     scene_fini(&scene);
 }
 
-/* It has gone while the question waited: whoever is asked next for such a name is asked. */
+/* The instance is removed while the query is deferred, so the retried query is forwarded. */
 static void test_nobody_after_all(void **state)
 {
     begin();
@@ -290,7 +290,7 @@ static void test_nobody_after_all(void **state)
     scene_fini(&scene);
 }
 
-/* What was asked for is forgotten again. */
+/* Cached PTR responses are freed once they are no longer queried. */
 static void test_names_go_when_nobody_asks(void **state)
 {
     begin();
@@ -300,22 +300,23 @@ static void test_names_go_when_nobody_asks(void **state)
         snprintf(id, sizeof(id), "n%d", i);
         add("web", id, address);
     }
-    scene_advance(&scene, 1000); /* frees what was replaced */
+    scene_advance(&scene, 1000); /* Free retired memory before taking the baseline. */
     long before = heap_live();
     for (int i = 0; i < 100; i++) {
         char name[64];
         snprintf(name, sizeof(name), "%d.0.0.10.in-addr.arpa", i);
         scene_ask(&scene, name, DNS_PTR);
     }
-    assert_true(heap_live() >= before + 300); /* entry, node and body */
+    assert_true(heap_live() >= before + 300); /* Each name allocates an entry, a node and a template. */
     scene_advance(&scene, 6000);
     scene_advance(&scene, 100);
-    assert_in_range(heap_live(), 0, before + 70); /* shards of the table of names stay */
+    assert_in_range(heap_live(), 0, before + 70); /* The shards of the name table remain allocated. */
     assert_true(publish_next_ms(scene.publisher) == UINT64_MAX);
     scene_fini(&scene);
 }
 
-/* The n-th allocation fails while an instance comes, moves, and is asked for: nothing is lost, and nothing is left. */
+/* Fails each allocation in turn while instances register, change address and are queried. No PTR record may be missing
+ * or left over. */
 static void test_without_memory(void **state)
 {
     static const struct scene_heap heap = {heap_fail_at, heap_reset};

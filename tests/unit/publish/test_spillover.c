@@ -1,4 +1,4 @@
-/* Who spills over, as people are told: publish/spillover.c. */
+/* Tests how publish/spillover.c reports the start and end of regional spillover. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -40,7 +40,7 @@ static void ask(void)
     scene_query_ask(&scene, &(struct scene_query){.name = "web.service.local", .type = DNS_A, .from = "10.1.9.9"});
 }
 
-/* Ten instances in each of two regions, and a client of eu has asked. */
+/* Registers ten instances in each of two regions and sends one query from the EU region. */
 static void begin(void)
 {
     static struct config_region regions[2];
@@ -101,7 +101,7 @@ static void what_is_over_soon_is_not_told(void **state)
     scene_fini(&scene);
 }
 
-/* Also where nobody asks any more. */
+/* The end of spillover is reported even if the service no longer receives queries. */
 static void the_end_is_told(void **state)
 {
     begin();

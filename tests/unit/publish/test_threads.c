@@ -1,6 +1,6 @@
-/* Readers beside the writer: two threads answer without pause while the control thread changes, flushes and reloads.
- * Run with AddressSanitizer it shows that nothing is freed that a reader still looks at; in any build, that a name that
- * is there all the time is answered all the time, and that each answer is a sound packet. */
+/* Tests concurrent reads: two threads answer queries continuously while the control thread changes, flushes and
+ * reloads. Every response must be well-formed, and a name that always exists must always resolve. With
+ * AddressSanitizer, the test also shows that no memory is freed while a reader uses it. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <pthread.h>
@@ -16,7 +16,7 @@
 #include "dns/wire.h"
 #include "tests/lib/c/scene.h"
 
-/* A sanitizer sees what might have gone wrong; without one it must go wrong, which takes longer. */
+/* Sanitizers detect latent errors, so they need fewer rounds. Other builds must run until a race corrupts a result. */
 #if defined(__SANITIZE_ADDRESS__) || defined(__SANITIZE_THREAD__)
 #define SHORTER 16
 #else
@@ -35,7 +35,7 @@ struct reader {
     uint64_t asked, bad;
 };
 
-/* Walks the records that an answer claims to have; false if they do not end with the packet. */
+/* Returns true if the records counted in the header end exactly at the end of the packet. */
 static bool is_sound(const uint8_t *packet, size_t len, size_t question_end)
 {
     size_t at = question_end;
@@ -43,7 +43,7 @@ static bool is_sound(const uint8_t *packet, size_t len, size_t question_end)
     for (; n > 0; n--) {
         if (at >= len)
             return false;
-        at += packet[at] == 0 ? 1 : 2; /* the root of OPT, or a pointer */
+        at += packet[at] == 0 ? 1 : 2; /* The owner name is the root (OPT) or a compression pointer. */
         if (at + 10 > len)
             return false;
         at += 10 + (size_t)wire_get16(packet + at + 8);
@@ -51,7 +51,8 @@ static bool is_sound(const uint8_t *packet, size_t len, size_t question_end)
     return at == len;
 }
 
-/* As a worker does; the writer flushes all the time. False: the test was over before the answer was built. */
+/* Retries a query, as a worker does, until the control thread has built the response. Returns false if the test ends
+ * first. */
 static bool ask_until_built(struct answer_reader *reader, struct answer_request *rq, struct answer_item *item)
 {
     rq->round = 0;
@@ -91,7 +92,7 @@ static void *read_all(void *arg)
     struct reader *r = arg;
     struct answer_reader *answers = answers_reader(scene.answers, r->index);
     while (!atomic_load(&is_over)) {
-        answer_reader_online(answers); /* as a worker is between two polls */
+        answer_reader_online(answers); /* Like a worker, stay online for one batch of queries. */
         r->bad += !ask(r, "web.service.local", DNS_A, true);
         r->bad += !ask(r, "web.service.local", DNS_SRV, true);
         r->bad += !ask(r, "stable.web.service.local", DNS_A, true);
@@ -144,9 +145,9 @@ static void test_readers_beside_the_writer(void **state)
     scene_fini(&scene);
 }
 
-/* ── a TTL belongs to the answer that it stands in ── */
+/* ── a response's TTL must be consistent with its records ── */
 
-#define LEASE_S      2 /* of the instance that comes and goes; the other stays */
+#define LEASE_S      2 /* Lease of the instance that is repeatedly added and removed. */
 #define LEASE_ROUNDS (40000 / SHORTER)
 
 static void *read_ttls(void *arg)
@@ -194,12 +195,12 @@ static void test_ttls_beside_the_writer(void **state)
     scene_fini(&scene);
 }
 
-/* ── a pointer in the first instant ── */
+/* ── RCU: reading a pointer immediately after going online ── */
 
-/* The least that a reader can do, so that it often has only just come online when the writer looks: of all that could
- * be wrong with grace periods this finds a store that is late. */
+/* The reader's critical section is minimal, so the writer often checks it just as it goes online. This detects a memory
+ * ordering bug in which the reader's "online" store becomes visible too late. */
 #define SWAPS (3200000 / SHORTER)
-#define LOOKS 64 /* of the reader at one object */
+#define LOOKS 64 /* Number of reads of an object per critical section. */
 
 struct object {
     struct retired retired;
@@ -227,7 +228,7 @@ static void *read_words(void *arg)
         const volatile struct object *o = atomic_load_explicit(&current, memory_order_acquire);
         uint64_t serial = o->words[0];
         for (unsigned i = 1; i < LOOKS; i++)
-            r->bad += o->words[i % 8] != serial; /* freed memory is soon another object */
+            r->bad += o->words[i % 8] != serial; /* A freed object is quickly reused, which changes its contents. */
         grace_offline(&swap_reader);
         r->asked++;
     }

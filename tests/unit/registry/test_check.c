@@ -1,4 +1,4 @@
-/* The step of a check: a table of results and what must come of them; and outputs made text. */
+/* Tests the state machine of a health check (rise and fall), and the sanitizing of check output. */
 #include "registry/check.h"
 
 #include <stdarg.h>
@@ -12,7 +12,8 @@
 
 #define COUNT(a) (sizeof(a) / sizeof((a)[0]))
 
-/* p, w, c: results; P, W, C: reports, which decide at once. Below each the status after it. */
+/* In `results`, p, w and c are passing, warning and critical probe results. Upper case marks a client's report, which
+ * applies immediately. `statuses` has the expected status after each result. */
 static void test_rise_and_fall(void **state)
 {
     static const struct {
@@ -22,12 +23,12 @@ static void test_rise_and_fall(void **state)
         {2, 3, "pccpcccpcpp", "ppppppccccp"},
         {2, 3, "cpcpp", "ccccp"},
         {1, 1, "pcpcw", "pcpcw"},
-        {2, 3, "pwpw", "pwpw"}, /* between passing and warning at once */
-        {2, 3, "cpw", "ccw"},   /* a rise of mixed successes ends at the last one */
-        {2, 3, "wccw", "wwww"}, /* too few failures */
-        {2, 3, "pCp", "pcc"},   /* a report decides at once, a result after it counts */
+        {2, 3, "pwpw", "pwpw"}, /* Changes between passing and warning are immediate. */
+        {2, 3, "cpw", "ccw"},   /* Passing and warning both count for `rise`; the last one wins. */
+        {2, 3, "wccw", "wwww"}, /* Two failures are fewer than `fall`. */
+        {2, 3, "pCp", "pcc"},   /* The report applies immediately; the next probe is subject to `rise`. */
         {3, 3, "cPcc", "cppp"},
-        {2, 2, "pcpcpc", "pppppp"}, /* never two in a row */
+        {2, 2, "pcpcpc", "pppppp"}, /* Failures must be consecutive. */
         {100, 100, "cp", "cc"},
     };
     static const char letters[] = "?pwc";
@@ -55,10 +56,10 @@ static void test_history(void **state)
     (void)check_step(&c, &spec, CHECK_PASSING, false, 0);
     (void)check_step(&c, &spec, CHECK_CRITICAL, false, 0);
     (void)check_step(&c, &spec, CHECK_WARNING, false, 0);
-    assert_int_equal(c.history, 5); /* 101 */
+    assert_int_equal(c.history, 5); /* Binary 101: success, failure, success. */
     for (int i = 0; i < 70000; i++)
         (void)check_step(&c, &spec, CHECK_PASSING, false, 0);
-    assert_int_equal(c.rise, UINT16_MAX); /* stays there */
+    assert_int_equal(c.rise, UINT16_MAX); /* The counter saturates. */
     assert_string_equal(check_status_name(c.status), "passing");
 }
 
@@ -88,7 +89,7 @@ static void test_output(void **state)
     expect_output("cut\xc3", "cut?");
 }
 
-/* Cut at a character: with a two-byte character across the limit. */
+/* Truncation must not split a two-byte UTF-8 character that straddles the limit. */
 static void test_output_is_cut(void **state)
 {
     char in[CHECK_OUTPUT_MAX + 64], *out;

@@ -1,4 +1,4 @@
-/* Check specs: what is accepted and what comes of it; what is refused and why; random bytes. */
+/* Tests the check spec parser with valid specs, invalid specs and their error messages, and random input. */
 #include "registry/check_spec.h"
 
 #include <stdarg.h>
@@ -37,7 +37,7 @@ static void test_accepted(void **state)
         {"grpcs://[2001:db8::1]:443/ insecure=yes", CHECK_GRPCS, 443, 0, 2, 3, 10000, 2000, 0, "2001:db8::1", ""},
         {"ttl 15s remove=10m", CHECK_TTL, 0, 0, 2, 3, 15000, 2000, 600000, "", ""},
         {"script:disk_free.sh interval=30s", CHECK_SCRIPT, 0, 0, 2, 3, 30000, 0, 0, "",
-         ""}, /* the script's own timeout */
+         ""}, /* A timeout of 0 selects the one configured for the script. */
     };
     for (size_t i = 0; i < COUNT(rows); i++) {
         struct check_spec s;
@@ -149,7 +149,7 @@ static void test_limits(void **state)
     struct check_spec s;
     int n = snprintf(text, sizeof(text), "http://h/");
     memset(text + n, 'p', CHECK_PATH_MAX - 2);
-    text[n + CHECK_PATH_MAX - 2] = '\0'; /* the path has CHECK_PATH_MAX - 1 bytes */
+    text[n + CHECK_PATH_MAX - 2] = '\0'; /* With its leading slash, the path has the maximum length. */
     assert_int_equal(check_spec_parse(text, room, &s, NULL), 0);
     assert_int_equal(strlen(s.path), CHECK_PATH_MAX - 1);
     text[n + CHECK_PATH_MAX - 2] = 'p';
@@ -188,7 +188,8 @@ static void assert_same(const struct check_spec *a, const struct check_spec *b)
     assert_int_equal(a->is_insecure, b->is_insecure);
 }
 
-/* The room that is asked for is enough for the longest of each, however it is written, and for a text that is wrong. */
+/* The buffer size from check_strings_room() suffices for the longest host, path and script name, and for invalid
+ * input. */
 static void test_room(void **state)
 {
     static const char *const shapes[] = {"http://%h/%p",
@@ -232,8 +233,7 @@ static void test_room(void **state)
     }
 }
 
-/* Words of the language in random order, and a spec that is accepted is accepted again from its own text, as the same.
- */
+/* Parses random sequences of tokens. For each accepted spec, parsing its normalized text must give the same spec. */
 static void test_random(void **state)
 {
     static const char *const words[] = {"http://", "tcp://",    "ttl",     " ",       "15s",  ":",   "80",

@@ -1,5 +1,5 @@
-/* Descriptions and names: every part accepted at its limits and refused beyond, with a text that names the part;
- * sameness; one block that no failing allocation leaks. */
+/* Tests instance specs and service names. Each field is accepted up to its limit and rejected beyond it, with an error
+ * that names the field. Also covers equality and allocation failure. */
 #include "registry/description.h"
 
 #include <stdarg.h>
@@ -29,7 +29,7 @@ static struct description *make(const struct description_input *in)
     return d;
 }
 
-/* Refused with that code, by a text that has `word` in it. */
+/* Asserts that the input is rejected with `code` and an error message that contains `word`. */
 static void refuse(const struct description_input *in, int code, const char *word)
 {
     struct description *d;
@@ -160,7 +160,7 @@ static void test_ids(void **state)
     struct description_input in = plain();
     in.id = "Web_1-a";
     struct description *d = make(&in);
-    assert_string_equal(d->id, "Web-1-a"); /* '_' is shown as '-' */
+    assert_string_equal(d->id, "Web-1-a"); /* '_' is normalized to '-'. */
     description_unref(d);
 
     memset(longest, 'x', sizeof(longest) - 1);
@@ -238,7 +238,7 @@ static void test_meta(void **state)
 {
     char value[META_PAIR_MAX + 1];
     memset(value, 'v', sizeof(value) - 1);
-    value[META_PAIR_MAX - 2] = '\0'; /* "k" and '=' and this: META_PAIR_MAX */
+    value[META_PAIR_MAX - 2] = '\0'; /* Together with "k=", exactly META_PAIR_MAX bytes. */
     struct meta meta[4] = {{"k", value}, {"path", "/a=b"}, {"Empty", ""}, {"more", "x"}};
     struct description_input in = plain();
     in.meta = meta;
@@ -263,7 +263,7 @@ static void test_meta(void **state)
     meta[1].key = "kk";
     meta[1].value = value;
     refuse(&in, ERR_LIMIT, "255");
-    in.n_meta = 3; /* each fits, all together do not */
+    in.n_meta = 3; /* Each pair is within its limit, but the total is too large. */
     value[250] = '\0';
     meta[2] = (struct meta){"z", value};
     refuse(&in, ERR_LIMIT, "bytes of metadata");
@@ -318,7 +318,6 @@ static void test_checks(void **state)
     refuse(&in, ERR_BADARG, "ping");
 }
 
-/* Differing in any one field makes another description. */
 static void test_regions(void **state)
 {
     static const struct region_input good[] = {{"Office_2", "203.0.113.7"}, {"eu-west-1a", "2001:db8::7,203.0.113.8"}};
@@ -338,7 +337,7 @@ static void test_regions(void **state)
 
     in = plain();
     d = make(&in);
-    assert_null(d->more); /* a million instances without regions do not pay for them */
+    assert_null(d->more); /* A spec without optional fields uses no memory for them. */
     assert_true(attribute_text(d, ATTRIBUTE_REGION) == NULL && description_extra(d)->n_addresses == 0);
     description_unref(d);
 }
@@ -373,6 +372,7 @@ static void test_regions_refused(void **state)
     refuse(&in, ERR_LIMIT, "17 regional addresses exceed the limit of 16");
 }
 
+/* Two specs that differ in any single field are not equal. */
 static void test_same(void **state)
 {
     static const char *const tags[] = {"a", "b"}, *const tags_turned[] = {"b", "a"}, *const checks[] = {"tcp://:1"};

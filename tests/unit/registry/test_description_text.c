@@ -1,5 +1,5 @@
-/* What few instances have, as lines of text and back: the same whatever bytes are in it; a line that is none of ours is
- * refused by its own words. */
+/* Tests the text form of an instance's optional attributes: arbitrary bytes survive a round trip, and malformed lines
+ * are rejected. */
 #include "registry/description_text.h"
 
 #include <stdarg.h>
@@ -78,7 +78,7 @@ static void test_read_back(void **state)
 {
     struct description *d = full();
     struct description_text room = {0};
-    for (int round = 0; round < 2; round++) { /* the room is used again */
+    for (int round = 0; round < 2; round++) { /* The second round reuses the parser's storage. */
         struct description_input in = {0};
         char *text = text_of(d);
         assert_int_equal(description_text_read(&room, text, &in, NULL), 0);

@@ -1,5 +1,5 @@
-/* What a service answers while its guard is on: who is in it, for how long, and what the EDE says. When the guard is on
- * is the registry's business: tests/sim/registry/guard.txt. */
+/* Tests DNS responses in protection mode: which instances are served, their TTL, and the EDE text. The registry
+ * scenarios in tests/sim/registry cover when protection starts and ends. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stdio.h>
@@ -14,7 +14,7 @@
 static struct scene scene;
 static struct service_policy policy;
 
-#define TIME_MS 20000 /* protect_time */
+#define TIME_MS 20000 /* Value of the protect_time option. */
 
 static int begin(void **state)
 {
@@ -38,7 +38,8 @@ static void add(const char *id, uint32_t lease_ms, const char *tag, const char *
         &(struct scene_instance){.id = id, .address = address, .lease_ms = lease_ms, .tags = {tag}, .check = check});
 }
 
-/* "2 for 5s: guard: 3 registered, 1 passing, 2 served"; without the EDE what is before the colon. */
+/* Queries `name` and returns "<answer count> for <TTL>s: <EDE text>". The TTL and the EDE text are omitted if
+ * absent. */
 static const char *ask(const char *name, uint16_t type)
 {
     static char out[160];
@@ -50,7 +51,7 @@ static const char *ask(const char *name, uint16_t type)
     int at = snprintf(out, sizeof(out), "%u", h.an);
     if (h.an > 0)
         at += snprintf(out + at, sizeof(out) - (size_t)at, " for %us", wire_get32(scene.packet + first + 6));
-    for (size_t i = 12; i + 6 < len; i++) /* EDE: option 15, length, code 0, text */
+    for (size_t i = 12; i + 6 < len; i++) /* Find the trailing EDE: option code 15, length, info code, text. */
         if (wire_get16(scene.packet + i) == 15 && i + 4u + wire_get16(scene.packet + i + 2) == len)
             snprintf(out + at, sizeof(out) - (size_t)at, ": %.*s", (int)(len - i - 6), scene.packet + i + 6);
     return out;
@@ -62,27 +63,27 @@ static void leases_that_end_at_once(void **state)
         add(id, 10000, "v1", NULL);
     assert_string_equal(ask("web.service.local", DNS_A), "5 for 5s");
     scene_advance(&scene, 7000);
-    assert_string_equal(ask("web.service.local", DNS_A), "5 for 3s"); /* the leases */
+    assert_string_equal(ask("web.service.local", DNS_A), "5 for 3s"); /* The remaining lease limits the TTL. */
     assert_string_equal(ask("a.web.service.local", DNS_A), "1 for 3s");
     scene_advance(&scene, 3100);
     assert_string_equal(ask("web.service.local", DNS_A),
                         "5 for 5s: protection mode: 5 registered, 0 passing, 5 served");
     assert_string_equal(ask("v1.web.service.local", DNS_A),
                         "5 for 5s: protection mode: 5 registered, 0 passing, 5 served");
-    assert_string_equal(ask("a.web.service.local", DNS_A), "1 for 5s"); /* not from a lease that is over */
+    assert_string_equal(ask("a.web.service.local", DNS_A), "1 for 5s"); /* An expired lease no longer limits the TTL. */
     assert_string_equal(ask("web.service.local", DNS_TXT), "0: protection mode: 5 registered, 0 passing, 5 served");
     scene_renew(&scene, "web", "a");
     assert_string_equal(ask("web.service.local", DNS_A),
                         "5 for 5s: protection mode: 5 registered, 1 passing, 5 served");
-    scene_advance(&scene, TIME_MS - 2500); /* a is lost again, 2.4 s before all of them go */
+    scene_advance(&scene, TIME_MS - 2500); /* Instance a has expired again, and protection ends in 2.4 s. */
     assert_string_equal(ask("web.service.local", DNS_A),
                         "5 for 2s: protection mode: 5 registered, 0 passing, 5 served");
     scene_advance(&scene, 2600);
     assert_string_equal(ask("web.service.local", DNS_A), "0: 1 registered, 0 served");
 }
 
-/* Few are lost, the guard is off: they are not served, but their own names are there, and not with what was left of the
- * lease. */
+/* One expired lease does not trigger protection, so the lost instance is left out of the service's responses. Its own
+ * name resolves with the full TTL until it is removed. */
 static void a_lost_one_is_not_served(void **state)
 {
     for (char id[] = "a"; id[0] <= 'e'; id[0]++)
@@ -96,7 +97,7 @@ static void a_lost_one_is_not_served(void **state)
     assert_string_equal(ask("a.web.service.local", DNS_A), "0");
 }
 
-/* It is passing again, for as long as its new lease: not until it would have been removed. */
+/* After a lost instance renews, its new lease limits the TTL instead of its former removal time. */
 static void one_that_comes_back_has_its_lease(void **state)
 {
     for (char id[] = "a"; id[0] <= 'e'; id[0]++)
@@ -124,12 +125,13 @@ static void a_deadline_bounds_the_ttl_of_failed_checks(void **state)
 {
     add("a", 0, NULL, "ttl 1h");
     add("b", 0, NULL, "ttl 1h");
-    add("c", 0, NULL, "ttl 1h"); /* never passed: never served */
+    add("c", 0, NULL, "ttl 1h"); /* This instance never passes, so protection never serves it. */
     scene_report(&scene, "web", "a", CHECK_PASSING);
     scene_report(&scene, "web", "b", CHECK_PASSING);
     scene_report(&scene, "web", "a", CHECK_CRITICAL);
     scene_report(&scene, "web", "c", CHECK_CRITICAL);
-    assert_string_equal(ask("web.service.local", DNS_A), "1 for 5s"); /* one of two is enough */
+    /* One healthy instance of two meets the 50% threshold. */
+    assert_string_equal(ask("web.service.local", DNS_A), "1 for 5s");
     scene_report(&scene, "web", "b", CHECK_CRITICAL);
     assert_string_equal(ask("web.service.local", DNS_A),
                         "2 for 5s: protection mode: 3 registered, 0 passing, 2 served");
@@ -144,7 +146,8 @@ static void a_deadline_bounds_the_ttl_of_failed_checks(void **state)
     assert_string_equal(ask("web.service.local", DNS_A), "1 for 5s");
 }
 
-/* The guard is of the service; a tag or port follows it, and is as without one if all of its own pass. */
+/* Protection applies to the service as a whole, and tag and port names follow it. A name whose instances are all
+ * healthy is answered normally. */
 static void a_tag_follows_its_service(void **state)
 {
     add("a", 0, "blue", "ttl 1h");
@@ -157,14 +160,16 @@ static void a_tag_follows_its_service(void **state)
             scene_report(&scene, "web", id, CHECK_PASSING);
     scene_report(&scene, "web", "a", CHECK_CRITICAL);
     scene_report(&scene, "web", "b", CHECK_CRITICAL);
-    assert_string_equal(ask("blue.web.service.local", DNS_A), "0: 2 registered, 0 served"); /* 3 of 5 pass */
+    /* No protection, because 3 of the service's 5 instances are healthy. */
+    assert_string_equal(ask("blue.web.service.local", DNS_A), "0: 2 registered, 0 served");
     scene_report(&scene, "web", "e", CHECK_CRITICAL);
     assert_string_equal(ask("blue.web.service.local", DNS_A),
                         "2 for 5s: protection mode: 2 registered, 0 passing, 2 served");
     assert_string_equal(ask("green.web.service.local", DNS_SRV),
                         "3 for 5s: protection mode: 3 registered, 2 passing, 3 served");
     scene_remove(&scene, "web", "e");
-    assert_string_equal(ask("green.web.service.local", DNS_A), "2 for 5s"); /* and half is enough: it is off */
+    /* Protection has ended, because 2 of 4 instances are healthy. */
+    assert_string_equal(ask("green.web.service.local", DNS_A), "2 for 5s");
     assert_string_equal(ask("blue.web.service.local", DNS_A), "0: 2 registered, 0 served");
 }
 
@@ -183,7 +188,8 @@ static void who_leaves_is_not_served(void **state)
     assert_string_equal(ask("web.service.local", DNS_A), "0");
 }
 
-/* on_empty = all gives everybody, also those whom the guard would not; it speaks where the guard is off. */
+/* on_empty = all applies only once protection has ended. It serves all instances, even those that protection
+ * excludes. */
 static void on_empty_after_the_guard(void **state)
 {
     policy.on_empty = ON_EMPTY_ALL;
@@ -207,7 +213,7 @@ static void a_pick_follows_the_guard(void **state)
     assert_int_equal(publish_pick(scene.publisher, &(struct publish_wanted){.service = "web"}, &pick, &e), 0);
     assert_string_equal(pick.instance->desc->id, "a");
     scene_advance(&scene, TIME_MS - 1000);
-    policy.protect_threshold = 0; /* a reload switches it off: a goes */
+    policy.protect_threshold = 0; /* Disabling protection by a reload removes the lost instance. */
     scene_policy(&scene, &policy, NULL, 0);
     scene_advance(&scene, 100);
     assert_int_equal(publish_pick(scene.publisher, &(struct publish_wanted){.service = "web"}, &pick, &e),

@@ -1,5 +1,5 @@
-/* Calls beside the step, with memory short: making a registry, reloading its configuration, reserving names, restoring.
- * Each allocation fails once; nothing may have changed or leaked, and the call must succeed afterwards. */
+/* Tests allocation failures when creating a registry, reloading its configuration, reserving names and restoring
+ * records. Each allocation fails once. The failed call must change and leak nothing, and a retry must succeed. */
 #include <stdarg.h>
 #include <stddef.h>
 #include <setjmp.h>
@@ -105,10 +105,11 @@ static void test_configure(void **state)
     assert_string_equal(s->policy.check->text, "tcp://:80");
     assert_int_equal(instance_n_checks(registry_instance(s, "a")), 1);
     assert_ptr_equal(registry_instance(s, "a")->checks->specs, registry_instance(s, "a")->checks->owner->more->checks);
-    assert_int_equal(registry_instance(s, "b")->checks->specs[0].type, CHECK_TTL); /* its own */
+    /* The instance's own check takes precedence over the service's. */
+    assert_int_equal(registry_instance(s, "b")->checks->specs[0].type, CHECK_TTL);
     assert_non_null(registry_service(w->registry, "new"));
 
-    w->policy.check = &check; /* a check for every service, and the sections go */
+    w->policy.check = &check; /* Set a default check for all services and remove the sections. */
     w->n_sections = 0;
     assert_true(sweep(w, reload) >= 2);
     assert_null(registry_service(w->registry, "new"));
@@ -179,12 +180,12 @@ static void test_restore_hold(void **state)
     struct world *w = begin();
     assert_true(sweep(w, restore_held) >= 2);
     assert_null(registry_service(w->registry, "held"));
-    assert_int_equal(restore_held(w), ERR_BADARG); /* it is there */
+    assert_int_equal(restore_held(w), ERR_BADARG); /* The hold already exists. */
     world_fini(w);
     assert_int_equal(heap_live(), live);
 }
 
-/* The path that every instance takes every few seconds allocates nothing and finds its instance in any spelling. */
+/* Renewal is the hot path. It must not allocate, even if the letter case of the names differs. */
 static void test_renew_allocates_nothing(void **state)
 {
     struct world *w = begin();

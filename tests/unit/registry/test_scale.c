@@ -1,5 +1,4 @@
-/* What a registry of very many instances promises: bytes for each, and steps that stay short whatever happens at
- * once. */
+/* Tests the registry at scale: memory per instance, and bounded work per step when many events coincide. */
 #include "registry/registry.h"
 
 #include <setjmp.h>
@@ -14,9 +13,9 @@
 #define SLICE       100
 #define LEASE_MS    60000
 #define GRACE_MS    5000
-#define BYTES       303 /* of an instance at most: the 288 measured with a million, and a twentieth more */
+#define BYTES       303 /* Limit per instance: 288 bytes measured with a million instances, plus 5%. */
 #define CHECK       "http://:8080/healthz interval=10s"
-#define CHECK_BYTES 571 /* of an instance with it: 519 measured, and a tenth more */
+#define CHECK_BYTES 571 /* Limit per instance with CHECK: 519 bytes measured, plus 10%. */
 
 static struct {
     struct registry *registry;
@@ -74,7 +73,7 @@ static void keep_tickets(void)
     effects_clear(&w.effects);
 }
 
-/* Completes what is on its way. Returns how many instances left. */
+/* Completes all pending store writes. Returns the number of instances removed. */
 static size_t commit(uint64_t now_ms)
 {
     size_t gone = 0;
@@ -96,7 +95,7 @@ static void name_service(unsigned n, char out[32])
 
 static void name_id(unsigned n, char out[32])
 {
-    snprintf(out, 32, "10-20-%u-%u-8080", 100 + n / 156, 100 + n % 156); /* 18 bytes */
+    snprintf(out, 32, "10-20-%u-%u-8080", 100 + n / 156, 100 + n % 156); /* The ID is 18 bytes long. */
 }
 
 static void request_add_with(unsigned n, uint64_t session, const char *check, uint64_t now_ms)
@@ -167,7 +166,7 @@ static void a_check_is_little_more_than_its_text(void **state)
     assert_in_range(bytes_of_each(CHECK), 100, CHECK_BYTES);
 }
 
-/* ── slices ── */
+/* ── bounded work per step ── */
 
 static void the_end_of_all_leases_comes_in_slices(void **state)
 {
@@ -187,7 +186,7 @@ static void the_end_of_all_leases_comes_in_slices(void **state)
     assert_true(steps >= N / SLICE);
 }
 
-/* Renewed deadlines are looked at in slices, too. */
+/* The timers of renewed leases are also rescheduled in batches. */
 static void timers_that_have_moved_come_in_slices(void **state)
 {
     enum { N = 2000 };
@@ -218,13 +217,14 @@ static void a_session_is_cut_in_slices(void **state)
     assert_int_equal(registry_next_ms(w.registry), 0);
     effects_clear(&w.effects);
 
-    /* These come before their turn: after the close all the same. */
+    /* These requests arrive before the close has reached their instances. They must still take effect after the
+     * close. */
     request(EVENT_RENEW, N - 1, 2000);
     request_add(N - 2, 0, 2000);
     request_add(N - 3, 8, 2000);
     request(EVENT_DEREGISTER, N - 4, 2000);
     assert_int_equal(commit(2000), 1);
-    add(N, 7, 2000); /* the number may be used again: it is another connection */
+    add(N, 7, 2000); /* A new connection may reuse the session number. */
 
     size_t cut = SLICE;
     while (registry_next_ms(w.registry) <= 2000) {
@@ -235,7 +235,8 @@ static void a_session_is_cut_in_slices(void **state)
     }
     assert_int_equal(cut, N - 4);
     for (unsigned n = 0; n < N - 4; n++)
-        assert_int_equal(find(n)->deadline_ms, 1000 + GRACE_MS); /* to the time of the close, not of its turn */
+        /* The grace period starts at the close, not when the instance's batch is processed. */
+        assert_int_equal(find(n)->deadline_ms, 1000 + GRACE_MS);
     for (unsigned n = N - 3; n <= N; n++)
         assert_int_equal(find(n)->deadline_ms, 2000 + LEASE_MS);
     assert_null(find(N - 4));
@@ -247,7 +248,8 @@ static void a_session_is_cut_in_slices(void **state)
     assert_int_equal(find(N)->deadline_ms, 3000 + GRACE_MS);
 }
 
-/* So does one whose lease was over, and which a renewal puts again. */
+/* A lost instance that renews after its session has closed gets a full lease, even if the close has not reached it
+ * yet. */
 static void a_lost_one_may_come_before_its_turn(void **state)
 {
     enum { N = 1000, LAST = N - 1 };
@@ -276,7 +278,8 @@ static void a_lost_one_may_come_before_its_turn(void **state)
     assert_int_equal(find(LAST)->deadline_ms, now_ms + LEASE_MS);
 }
 
-/* Deadlines get their half while a session is cut, and nobody is cut twice or forgotten when memory is short. */
+/* Lease expiry gets half of each batch while a closed session's leases are being shortened. Despite allocation
+ * failures, each lease is shortened exactly once. */
 static void cuts_share_the_slice_and_wait_for_memory(void **state)
 {
     enum { N = 500, OTHERS = 400 };
@@ -291,7 +294,7 @@ static void cuts_share_the_slice_and_wait_for_memory(void **state)
     cut += count(EFFECT_LEASE);
     effects_clear(&w.effects);
     while (registry_next_ms(w.registry) <= LEASE_MS) {
-        effects_fini(&w.effects); /* its growth is an allocation, too */
+        effects_fini(&w.effects); /* Free the effect list, so that the step has to allocate. */
         heap_fail_from(0);
         int rc = registry_step(w.registry, &tick, LEASE_MS, &w.effects);
         assert_true(heap_reset());
@@ -308,7 +311,8 @@ static void cuts_share_the_slice_and_wait_for_memory(void **state)
     assert_int_equal(gone, OTHERS);
 }
 
-/* The session is closed while one of its registrations is on its way, and all that it had leave before they are cut. */
+/* A session closes while one of its registrations is pending, and renewals detach all its other instances. The pending
+ * instance must still get the shortened lease. */
 static void a_closed_session_outlives_its_instances(void **state)
 {
     enum { N = 2 * SLICE };
@@ -323,7 +327,7 @@ static void a_closed_session_outlives_its_instances(void **state)
     for (unsigned n = 0; n < N; n++)
         request(EVENT_RENEW, n, 0);
     effects_clear(&w.effects);
-    assert_true(registry_next_ms(w.registry) > 0); /* nobody is left to be cut */
+    assert_true(registry_next_ms(w.registry) > 0); /* No lease remains to be shortened. */
     step(&tick, 0);
     assert_int_equal(w.effects.n, 0);
     commit(10);
@@ -331,9 +335,9 @@ static void a_closed_session_outlives_its_instances(void **state)
     assert_int_equal(find(N - 1)->deadline_ms, LEASE_MS);
 }
 
-/* ── looking ahead ── */
+/* ── prefetching ── */
 
-/* It says nothing about the outcome: whatever the names are, the renewals end as they would without it. */
+/* Prefetching is only a hint: renewals have the same results with and without it, even for invalid names. */
 static void a_look_ahead_changes_nothing(void **state)
 {
     static const char longest[] = "a123456789012345678901234567890123456789012345678901234567890123456789";
@@ -356,7 +360,7 @@ static void a_look_ahead_changes_nothing(void **state)
         events[i] =
             (struct event){.type = EVENT_RENEW, .request = i + 1, .service = rows[i % N].service, .id = rows[i % N].id};
     registry_look_ahead(w.registry, events, N);
-    for (size_t i = 0; i < 2 * N; i++) { /* the second half was not looked at */
+    for (size_t i = 0; i < 2 * N; i++) { /* The second half of the events was not prefetched. */
         effects_clear(&w.effects);
         step(&events[i], 1000);
         const struct effect *last = &w.effects.items[w.effects.n - 1];
@@ -367,9 +371,9 @@ static void a_look_ahead_changes_nothing(void **state)
     assert_int_equal(find(0)->deadline_ms, 1000 + LEASE_MS);
 }
 
-/* ── texts ── */
+/* ── error messages ── */
 
-/* Very many refusals in one step: each keeps its own text until the vector is emptied. */
+/* When one step rejects many requests, each error message stays valid until the effects are cleared. */
 static void each_refusal_has_its_text(void **state)
 {
     enum { N = 300 };
@@ -378,7 +382,7 @@ static void each_refusal_has_its_text(void **state)
     for (unsigned i = 0; i < N; i++)
         request(i % 2 == 0 ? EVENT_RENEW : EVENT_DRAIN, 0, 0);
     w.n_tickets = 0;
-    end_op(NEWS_FAILED, w.tickets[0], 0); /* nobody is there */
+    end_op(NEWS_FAILED, w.tickets[0], 0); /* The registration fails, so the queued requests find no instance. */
     assert_int_equal(w.effects.n, N + 1);
     for (unsigned i = 0; i < N; i++)
         assert_string_equal(w.effects.items[1 + i].u.reply.text,

@@ -1,4 +1,4 @@
-/* The table of followed names on virtual time; the test is the resolver. */
+/* Tests the host name cache on virtual time. The test plays the role of the resolver. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -18,7 +18,7 @@ struct user {
     struct host_follower f;
     struct hosts *hosts;
     int told;
-    const char *then; /* when told it leaves, and follows this; "": nothing */
+    const char *then; /* If set, the callback unsubscribes, then subscribes to this name unless it is "". */
 };
 
 static void on_told(struct host_follower *f)
@@ -45,7 +45,7 @@ static void follow(struct hosts *h, struct user *u, const char *name, uint64_t n
     assert_int_equal(hosts_follow(h, name, now_ms, &u->f), 0);
 }
 
-/* Exactly one lookup is due, of this name. */
+/* Asserts that the only lookup due is for `name`, and returns its cache entry. */
 static struct host *one(struct hosts *h, uint64_t now_ms, const char *name)
 {
     struct host *due[2];
@@ -74,7 +74,7 @@ static void test_one_lookup_for_all(void **state)
     follow(h, &b, "db.example.com", T0);
     assert_int_equal(hosts_next_ms(h), 0);
     struct host *host = one(h, T0, "db.example.com");
-    follow(h, &late, "db.example.com", T0); /* while it runs */
+    follow(h, &late, "db.example.com", T0); /* Subscribe while the lookup is in progress. */
     assert_false(hosts_is_settled(&late.f));
     assert_int_equal(hosts_done(h, host, &one_address, T0), HOST_GOES_ON);
     assert_int_equal(a.told + b.told + late.told, 3);
@@ -94,9 +94,9 @@ static void test_follows_by_ttl(void **state)
     assert_int_equal(hosts_due(h, T0 + 29000, none, 1), 0);
     assert_in_range(hosts_next_ms(h), T0 + 29000, T0 + 30008);
     hosts_done(h, one(h, T0 + 30008, "db"), &first, T0 + 30008);
-    assert_int_equal(u.told, 1); /* nothing has changed */
+    assert_int_equal(u.told, 1); /* Unchanged addresses cause no callback. */
     follow(h, &second, "db", T0 + 40000);
-    assert_true(hosts_is_settled(&second.f)); /* known, and fresh */
+    assert_true(hosts_is_settled(&second.f)); /* A fresh cached result is available immediately. */
     hosts_done(h, one(h, T0 + 70000, "db"), &other, T0 + 70000);
     assert_int_equal(u.told, 2);
     assert_int_equal(hosts_due(h, T0 + 70000 + HOSTS_TTL_MIN_MS - 1, none, 1), 0);
@@ -114,7 +114,7 @@ static void test_failure_keeps_what_was_known(void **state)
     uint64_t now = T0, pause = HOSTS_TTL_MIN_MS;
     follow(h, &u, "db", now);
     assert_int_equal(hosts_done(h, one(h, now, "db"), &silence, now), HOST_BEGINS_TO_FAIL);
-    assert_int_equal(u.told, 1); /* who waits hears of a failure, too */
+    assert_int_equal(u.told, 1); /* A failed first lookup also triggers the callback. */
     assert_string_equal(hosts_why(&u.f), "no usable response from any name server");
     assert_int_equal(hosts_addresses(&u.f)->n_v4, 0);
     now += pause + 8;
@@ -144,7 +144,7 @@ static void test_nobody_knows_about_one_family(void **state)
     hosts_done(h, one(h, T0, "db"), &both, T0);
     hosts_done(h, one(h, T0 + 5008, "db"), &half, T0 + 5008);
     assert_int_equal(hosts_addresses(&u.f)->v4[0][3], 2);
-    assert_int_equal(hosts_addresses(&u.f)->n_v6, 1); /* nobody said that it is gone */
+    assert_int_equal(hosts_addresses(&u.f)->n_v6, 1); /* The AAAA lookup failed, so the old address stays. */
     half.lacks_v6 = false;
     hosts_done(h, one(h, T0 + 10016, "db"), &half, T0 + 10016);
     assert_int_equal(hosts_addresses(&u.f)->n_v6, 0);
@@ -168,7 +168,7 @@ static void test_what_is_known_ends(void **state)
     now += HOSTS_PAUSE_MAX_MS + 8;
     hosts_done(h, one(h, now, "db"), &first, now);
     now += HOSTS_PAUSE_MAX_MS + 8;
-    hosts_done(h, one(h, now, "db"), &unknown, now); /* who says that there is none is believed at once */
+    hosts_done(h, one(h, now, "db"), &unknown, now); /* NXDOMAIN removes the addresses immediately. */
     assert_int_equal(hosts_addresses(&u.f)->n_v4, 0);
     assert_int_equal(u.told, 4);
     hosts_free(h);
@@ -189,10 +189,10 @@ static void test_many_in_line(void **state)
         follow(h, &all[i], name, T0);
     }
     assert_int_equal(hosts_due(h, T0, due, N), HOSTS_RUNNING_MAX);
-    assert_int_equal(hosts_next_ms(h), UINT64_MAX); /* until one is done */
+    assert_int_equal(hosts_next_ms(h), UINT64_MAX); /* Nothing is due until a running lookup completes. */
     struct user probe = {.f.is_urgent = true}, last = {.f.is_urgent = true};
     follow(h, &probe, "probe", T0);
-    follow(h, &last, "db383", T0); /* from the end of the line */
+    follow(h, &last, "db383", T0); /* An urgent subscriber promotes the last name in the queue. */
     struct host *urgent[3];
     assert_int_equal(hosts_due(h, T0, urgent, 3), 2);
     assert_string_equal(hosts_name(urgent[0]), "probe");
@@ -222,13 +222,15 @@ static void test_leave_while_told(void **state)
     assert_true(hosts_is_settled(&returns.f));
     hosts_leave(h, &stays.f);
     hosts_leave(h, &returns.f);
-    hosts_leave(h, &returns.f); /* harmless */
+    hosts_leave(h, &returns.f); /* Unsubscribing twice is allowed. */
     changes.then = NULL;
-    hosts_done(h, one(h, T0 + 40000, "other"), &first, T0 + 40000); /* nobody asks for db any more */
+    /* "db" is not refreshed, because it has no subscribers. */
+    hosts_done(h, one(h, T0 + 40000, "other"), &first, T0 + 40000);
     hosts_counts(h, &n);
     assert_int_equal(n.names, 1);
     follow(h, &stays, "db", T0 + 40000);
-    assert_false(hosts_is_settled(&stays.f)); /* too old to be believed, and kept in case that nobody knows better */
+    /* The entry is stale, and only serves as a fallback if the new lookup fails. */
+    assert_false(hosts_is_settled(&stays.f));
     hosts_done(h, one(h, T0 + 40000, "db"), &silence, T0 + 40000);
     assert_int_equal(hosts_addresses(&stays.f)->n_v4, 1);
     hosts_free(h);
@@ -241,20 +243,20 @@ static void test_what_another_server_knew(void **state)
     struct host_answer known = answer(30, 1), other = answer(30, 2);
     follow(h, &u, "db", T0);
     follow(h, &leaves, "gone", T0);
-    assert_null(hosts_each(h, NULL)); /* nothing is known */
+    assert_null(hosts_each(h, NULL)); /* No name has addresses yet. */
     hosts_learn(h, "DB", &known.addresses, T0);
     hosts_learn(h, "gone", &known.addresses, T0);
     hosts_learn(h, "never", &known.addresses, T0);
     assert_int_equal(u.told + leaves.told, 2);
     assert_int_equal(hosts_addresses(&u.f)->v4[0][3], 1);
-    hosts_learn(h, "db", &other.addresses, T0); /* older than what is known */
+    hosts_learn(h, "db", &other.addresses, T0); /* Ignored, because the name already has addresses. */
     assert_int_equal(hosts_addresses(&u.f)->v4[0][3], 1);
-    hosts_done(h, one(h, T0, "db"), &silence, T0); /* and is looked up all the same */
+    hosts_done(h, one(h, T0, "db"), &silence, T0); /* A name with imported addresses is still looked up. */
     assert_int_equal(hosts_addresses(&u.f)->n_v4, 1);
     hosts_done(h, one(h, T0 + HOSTS_TTL_MIN_MS + 8, "db"), &other, T0 + HOSTS_TTL_MIN_MS + 8);
     assert_int_equal(hosts_addresses(&u.f)->v4[0][3], 2);
     hosts_leave(h, &u.f);
-    hosts_learn(h, "db", &known.addresses, T0); /* nobody is told */
+    hosts_learn(h, "db", &known.addresses, T0); /* Also ignored when the name has no subscribers. */
     follow(h, &nobody, "db", T0 + HOSTS_TTL_MIN_MS + 8);
     assert_int_equal(hosts_addresses(&nobody.f)->v4[0][3], 2);
     hosts_free(h);

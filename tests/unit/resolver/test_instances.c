@@ -1,4 +1,4 @@
-/* Instances that are registered by the name of their host, on virtual time; the test is the resolver. */
+/* Tests instances that are registered by host name, on virtual time. The test plays the role of the resolver. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stdio.h>
@@ -20,7 +20,7 @@ static struct host_answer answer(uint8_t last)
     return a;
 }
 
-/* What is due now, after a turn, is this one name. */
+/* Asserts that the only lookup due is for `name`, completes it with `a`, and runs one event loop iteration. */
 static void resolve(struct protocol_world *w, const char *name, const struct host_answer *a)
 {
     struct host *due[2];
@@ -36,7 +36,7 @@ static const struct instance *find(const struct protocol_world *w, const char *i
     return registry_instance(registry_service(w->registry, "db"), id);
 }
 
-/* The last byte of its only address; 0: it is not served. */
+/* Returns the last octet of the instance's resolved address, or 0 if the instance is not served. */
 static int served_at(const struct protocol_world *w, const char *id)
 {
     const struct instance *i = find(w, id);
@@ -73,7 +73,7 @@ static void test_served_while_resolved(void **state)
     assert_int_equal(served_at(&w, "a"), 0);
     assert_int_equal(n_served(&w), 1);
     assert_string_equal(residents_why(w.residents, find(&w, "a")), nothing.why);
-    assert_int_equal(registry_revision(w.registry), revision); /* it is the same instance all the time */
+    assert_int_equal(registry_revision(w.registry), revision); /* Address changes create no new revision. */
     protocol_world_fini(&w);
 }
 
@@ -86,7 +86,7 @@ static void test_other_descriptions(void **state)
     resolve(&w, "db.example", &one);
     protocol_say(&w, "REGISTER db DB.example 5432 ID a TTL 1h WEIGHT 7\r\n");
     protocol_advance(&w, 1);
-    assert_int_equal(served_at(&w, "a"), 1); /* known, so nobody is asked */
+    assert_int_equal(served_at(&w, "a"), 1); /* The host name is cached, so no lookup is needed. */
     protocol_say(&w, "REGISTER db other.example 5432 ID a TTL 1h\r\n");
     assert_int_equal(served_at(&w, "a"), 0);
     resolve(&w, "other.example", &two);
@@ -97,7 +97,7 @@ static void test_other_descriptions(void **state)
     protocol_say(&w, "REGISTER db other.example 5432 ID a TTL 1h\r\nDEREGISTER db a\r\n");
     protocol_advance(&w, A_MINUTE);
     struct host *due[1];
-    assert_int_equal(hosts_due(w.hosts, w.time.mono_ms, due, 1), 0); /* nobody follows a name any more */
+    assert_int_equal(hosts_due(w.hosts, w.time.mono_ms, due, 1), 0); /* No host name has a subscriber any more. */
     protocol_world_fini(&w);
 }
 
@@ -120,7 +120,7 @@ static void test_names_of_ours(void **state)
     protocol_world_fini(&w);
 }
 
-/* Whichever allocation fails: a little later all is as it should be. */
+/* Fails each allocation in turn. The instances must have the correct addresses shortly afterwards. */
 static void test_short_of_memory(void **state)
 {
     struct host_answer one = answer(1), two = answer(2);
@@ -139,7 +139,8 @@ static void test_short_of_memory(void **state)
         has_failed = heap_reset();
         protocol_advance(&w, 100);
         assert_int_equal(served_at(&w, "a"), 1);
-        protocol_say(&w, "REGISTER db other.example 5432 ID b TTL 1h\r\n"); /* it may have been refused */
+        /* Retry, because the first attempt may have run out of memory. */
+        protocol_say(&w, "REGISTER db other.example 5432 ID b TTL 1h\r\n");
         resolve(&w, "other.example", &two);
         assert_int_equal(served_at(&w, "b"), 2);
         protocol_world_fini(&w);

@@ -1,4 +1,4 @@
-/* Service files: what is read, and every refusal with its line, the value at fault and what would be right. */
+/* Tests the service file parser. Each error must give the line, the offending value and the expected form. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -16,7 +16,7 @@ static const struct description_limits limits = {.tags = 4, .meta = 4, .ports = 
 static int parse(const char *text, size_t len, const char *address, bool takes_leases, struct service_file *f,
                  struct buf *warnings, struct err *e)
 {
-    /* The text ends at the end of its block, so that a sanitizer sees each read past it. */
+    /* Copy the text to a buffer of the exact size, so that the sanitizer detects overreads. */
     char *copy = malloc(len + (len == 0));
     assert_non_null(copy);
     memcpy(copy, text, len);
@@ -32,7 +32,7 @@ static int parse(const char *text, size_t len, const char *address, bool takes_l
     return rc;
 }
 
-/* One line for each instance: "web 10-0-0-5-80 10.0.0.5:80 w1 p0 #tag meta=x http:80 (check)". */
+/* Writes one line per instance, such as "2: web a 10.0.0.5 80 w1 p0 #tag key=value http:80 (check)". */
 static void show(const struct service_file *f, struct buf *out)
 {
     char address[ADDRESS_TEXT_MAX];
@@ -94,7 +94,7 @@ static void refuses(const char *text, const char *expected)
     assert_null(f.items);
 }
 
-/* ── what is read ── */
+/* ── valid files ── */
 
 static const char consul_file[] =
     "{\n"
@@ -226,7 +226,7 @@ static void what_has_no_meaning_is_said_once(void **state)
         "services[1].weights.warning: \"warning\" is not supported and is ignored\n");
 }
 
-/* ── what is refused ── */
+/* ── invalid files ── */
 
 #define ONE(more)      "{\"services\": [\n{\"name\": \"a\", \"address\": \"1.1.1.1\", \"port\": 1,\n" more "}]}"
 #define CHECK(members) ONE("\"check\": {" members "}")
@@ -380,11 +380,11 @@ static void checks_that_are_wrong(void **state)
             "remove, each as key=value");
 }
 
-/* ── odd sizes ── */
+/* ── truncated and oversized files ── */
 
 static void each_prefix_is_refused_with_a_line(void **state)
 {
-    const size_t len = sizeof(consul_file) - 2; /* without the last newline */
+    const size_t len = sizeof(consul_file) - 2; /* Exclude the final newline and the NUL. */
     for (size_t n = 0; n < len; n++) {
         struct service_file f;
         struct err e;

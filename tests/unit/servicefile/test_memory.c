@@ -1,5 +1,5 @@
-/* Out of memory while a service file is read: each allocation refused once, jansson's among them, and all from one on.
- */
+/* Tests allocation failures while parsing a service file, including those inside jansson. For each n, it fails only the
+ * n-th allocation, and then all allocations from the n-th on. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -42,7 +42,7 @@ static void sweep(void (*refuse)(unsigned n), const char *text, size_t len, int 
         refuse(n);
         int rc = service_file_parse(text, len, &o, &f, NULL, &e);
         bool is_through = !heap_reset();
-        /* A string that finds no memory is a wrong token to jansson. */
+        /* jansson reports a failed string allocation as a syntax error. */
         bool is_said_otherwise = !is_through && strstr(e.text, "invalid JSON") != NULL;
         assert_int_equal(rc, is_through ? at_last : is_said_otherwise ? ERR_BADARG : ERR_NOMEM);
         service_file_fini(&f);

@@ -1,4 +1,5 @@
-/* From what files say to what is placed and taken away. The sink writes lines; one service name is refused. */
+/* Tests how changes to service files add and remove static instances. A fake sink logs the operations and can reject
+ * one service. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -17,10 +18,10 @@ static const struct description_limits limits = {.tags = 4, .meta = 4, .ports = 
 struct fixture {
     struct placed *p;
     struct buf out;
-    char refused[64];     /* the service that cannot be placed */
-    char frees[64];       /* and the one that, once placed, ends that */
-    const char *names[8]; /* of the files that are there, for placed_drop */
-    unsigned fail_at;     /* the call of the sink that finds no memory; 0: none */
+    char refused[64];     /* The sink rejects instances of this service. */
+    char frees[64];       /* Adding an instance of this service ends the rejection. */
+    const char *names[8]; /* Names of the files that still exist, for placed_drop(). */
+    unsigned fail_at;     /* If nonzero, the n-th call of the sink fails with ERR_NOMEM. */
 };
 
 static int no_memory(struct fixture *f)
@@ -69,7 +70,7 @@ static void gone(void *arg, const char *name)
     buf_printf(&((struct fixture *)arg)->out, "gone:%s ", name);
 }
 
-/* Items as "web/a:80 web/b:81". */
+/* Sets the contents of file `name`. `items` lists its instances, as in "web/a:80 web/b:81". */
 static int put(struct fixture *f, const char *name, const char *items)
 {
     struct buf text;
@@ -217,7 +218,7 @@ static void what_cannot_be_placed_is_asked_for_again(void **state)
     f->refused[0] = '\0';
     expect(f, "+web/a:80(w.json) ");
     expect_counts(f, 1, 0, 2);
-    /* what the file said before of the instance holds */
+    /* If an update is rejected, the instance keeps its previous definition. */
     strcpy(f->refused, "web");
     PUT("w.json", "api/a:80 web/a:81");
     expect(f, "!w.json:2: cannot be ");
@@ -249,7 +250,7 @@ static void nothing_holds_of_a_file_that_is_gone(void **state)
     expect_counts(f, 1, 1, 0);
 }
 
-/* Whatever fails, repeating it ends where it would have ended at once. */
+/* After any allocation failure, a retry reaches the same result as a run without failures. */
 static void memory_that_is_short(void **state)
 {
     struct fixture *f = *state;

@@ -1,5 +1,5 @@
-/* What is particular to the store in a file: the many ways in which a file can be wrong, what a restart learns from it,
- * and a disk that fails while the server runs. What every store does is in tests/conformance. */
+/* Tests behaviour specific to the SQLite store: invalid database files, the state restored after a restart, and write
+ * failures at run time. Behaviour common to all stores is tested in tests/conformance. */
 #include "config.h" /* _GNU_SOURCE */
 
 #include <stdarg.h>
@@ -19,7 +19,7 @@
 #include "registry/registry.h"
 #include "store/io/sqlite.h"
 
-#define POLLS_MAX 100000 /* of 1 ms: a disk may have much else to do */
+#define POLLS_MAX 100000 /* Polls are 1 ms apart; the limit allows for a busy disk. */
 
 struct fixture {
     struct store *store;
@@ -50,7 +50,8 @@ static void close_store(struct fixture *f)
     f->store = NULL;
 }
 
-/* It is refused with that code, by a text that names the file and has `word` in it; the file is as it was. */
+/* Asserts that opening fails with `code`, that the error contains the path and `word`, and that the file is
+ * unchanged. */
 static void refuse_open(struct fixture *f, int code, const char *word)
 {
     struct err e;
@@ -93,7 +94,7 @@ static int teardown(void **state)
     return 0;
 }
 
-/* What an operator, or another program, does to the file. */
+/* Runs SQL on the database through a separate connection, as an operator or another program would. */
 static void sql(struct fixture *f, const char *text)
 {
     sqlite3 *db;
@@ -129,7 +130,7 @@ static void submit_put(struct fixture *f, const char *service, const char *id)
     description_unref(d);
 }
 
-/* The outcome of the oldest op on its way. */
+/* Waits for the oldest pending operation. Returns true if it was committed. */
 static bool outcome(struct fixture *f)
 {
     struct store_news done;
@@ -189,7 +190,7 @@ static void make_good_file(struct fixture *f)
     close_store(f);
 }
 
-/* ── files that are wrong ── */
+/* ── invalid files ── */
 
 static void test_no_folder(void **state)
 {
@@ -198,7 +199,7 @@ static void test_no_folder(void **state)
     refuse_open(f, ERR_IO, "the directory of");
     snprintf(f->path, sizeof(f->path), "%s", f->folder);
     refuse_open(f, ERR_IO, "cannot be opened; it must be a file");
-    strcat(f->folder, ".lock"); /* beside it */
+    strcat(f->folder, ".lock"); /* Remove the lock file that was created next to the directory. */
     unlink(f->folder);
     f->folder[strlen(f->folder) - 5] = '\0';
 }
@@ -220,7 +221,7 @@ static void test_no_database(void **state)
     refuse_open(f, ERR_FORMAT, "not an SQLite database");
 }
 
-/* Metadata may be nobody's business. */
+/* Instance metadata may be confidential. */
 static void test_others_cannot_read_a_new_file(void **state)
 {
     struct fixture *f = *state;
@@ -255,7 +256,7 @@ static void test_a_newer_schema(void **state)
     refuse_open(f, ERR_FORMAT, "newer rollcalld (schema 99");
 }
 
-/* As the first files were. */
+/* A database with schema version 1 is migrated when it is opened. */
 static void test_an_older_schema(void **state)
 {
     struct fixture *f = *state;
@@ -267,14 +268,14 @@ static void test_an_older_schema(void **state)
     sql(f, "SELECT * FROM placed");
 }
 
-/* A step of the migration either happens or does not: a file of version 0 that cannot be made one of version 1. */
+/* Each migration step is atomic. Here a conflicting table makes the migration from version 0 to 1 fail. */
 static void test_a_migration_that_fails(void **state)
 {
     struct fixture *f = *state;
     sql(f, "PRAGMA application_id = 1919904876; CREATE TABLE hold (x); INSERT INTO hold VALUES (5)");
     refuse_open(f, ERR_IO, "already exists");
     sql(f, "INSERT INTO hold VALUES (6)");
-    refuse_open(f, ERR_IO, "already exists"); /* the table `server` was taken back, or this would be told of it */
+    refuse_open(f, ERR_IO, "already exists"); /* The table `server` was rolled back, so only `hold` conflicts again. */
     sql(f, "DROP TABLE hold");
     make_good_file(f);
 }
@@ -303,11 +304,12 @@ static void test_damage(void **state)
     close_store(f);
     int fd = open(f->path, O_RDWR);
     char junk[4096];
-    off_t page = page_with(fd, "webid-250"); /* as the columns lie side by side */
+    off_t page = page_with(fd, "webid-250"); /* The service and ID columns are adjacent on disk. */
     memset(junk, 0xa5, sizeof(junk));
-    assert_int_equal(pwrite(fd, junk, 100, page + 8), 100); /* where its cells are: no page knows that it is wrong */
+    /* Corrupt the cell pointers, but leave the page header valid. */
+    assert_int_equal(pwrite(fd, junk, 100, page + 8), 100);
     refuse_open(f, ERR_FORMAT, "damaged");
-    assert_int_equal(pwrite(fd, junk, sizeof(junk), page), sizeof(junk)); /* no page at all */
+    assert_int_equal(pwrite(fd, junk, sizeof(junk), page), sizeof(junk)); /* Overwrite the whole page. */
     refuse_open(f, ERR_FORMAT, "damaged");
     close(fd);
 }
@@ -335,12 +337,12 @@ static void test_two_servers(void **state)
     open_store(f);
 }
 
-/* By whatever name. */
+/* The lock also applies when the database is opened through a symbolic link. */
 static void test_two_servers_by_a_link(void **state)
 {
     struct fixture *f = *state, second = {0};
     struct err e;
-    assert_int_equal(symlink(f->path, f->other), 0); /* to a file that is still to be made */
+    assert_int_equal(symlink(f->path, f->other), 0); /* The link's target does not exist yet. */
     strcpy(second.path, f->other);
     open_store(&second);
     assert_int_equal(try_open(f, &e), ERR_UNAVAILABLE);
@@ -389,7 +391,7 @@ static void test_who_loads_may_refuse(void **state)
     assert_non_null(strstr(e.text, "\"a\" of \"web\": duplicate entry"));
 }
 
-/* ── what a restart learns ── */
+/* ── state after a restart ── */
 
 static void test_names_are_equal_as_ours_are(void **state)
 {
@@ -398,13 +400,13 @@ static void test_names_are_equal_as_ours_are(void **state)
     assert_true(put(f, "User_Service", "A-1") && put(f, "other", "b") && put(f, "user-service", "a-1"));
     struct seen s = load(f);
     assert_string_equal(s.services, "user-service other ");
-    assert_string_equal(s.ids, "a-1 b "); /* in order of registration, which a replacement keeps */
+    assert_string_equal(s.ids, "a-1 b "); /* Replacing an instance preserves the registration order. */
     struct store_op op = {
         .ticket = ++f->ticket, .kind = STORE_DELETE, .service = "USER_SERVICE", .id = "A-1", .hold_ms = 60000};
     assert_int_equal(store_sqlite.submit(f->store, &op), 0);
     assert_true(outcome(f));
     assert_string_equal(load(f).services, "other USER_SERVICE ");
-    assert_true(put(f, "user_service", "a-1")); /* ends the hold */
+    assert_true(put(f, "user_service", "a-1")); /* Registering the instance removes its hold. */
     assert_string_equal(load(f).services, "other user_service ");
 }
 
@@ -430,8 +432,8 @@ static int count_rows(struct fixture *f, const char *query)
     return n;
 }
 
-/* Who never comes back would leave a row for ever. How many are over and still there depends on when the store last
- * looked. */
+/* Expired holds must be purged, or every ID that never registers again would leave a row. The number that remain
+ * depends on when the last purge ran. */
 static void test_holds_do_not_gather(void **state)
 {
     struct fixture *f = *state;
@@ -460,7 +462,8 @@ static void test_how_long_nobody_was_there(void **state)
     open_store(f);
     assert_true(load(f).away_ms < 60000);
     close_store(f);
-    sql(f, "UPDATE server SET boot_ms = boot_ms - 100000"); /* the same boot: the wall clock does not matter */
+    /* Within one boot, downtime is measured without the wall clock. */
+    sql(f, "UPDATE server SET boot_ms = boot_ms - 100000");
     open_store(f);
     assert_in_range(load(f).away_ms, 100000, 160000);
     close_store(f);
@@ -470,7 +473,8 @@ static void test_how_long_nobody_was_there(void **state)
     open_store(f);
     assert_in_range(load(f).away_ms, 200000, 260000);
     close_store(f);
-    sql(f, "UPDATE server SET boot_id = 'another', alive_ms = 99999999999999"); /* a wall clock that was set back */
+    /* Simulate a reboot after which the wall clock was set back. */
+    sql(f, "UPDATE server SET boot_id = 'another', alive_ms = 99999999999999");
     open_store(f);
     assert_true(load(f).away_ms == UINT64_MAX);
     close_store(f);
@@ -479,7 +483,7 @@ static void test_how_long_nobody_was_there(void **state)
     assert_true(load(f).away_ms == UINT64_MAX);
 }
 
-/* A start that fails before it has read the file was nobody who used it. */
+/* A start that fails to load the database does not reset the measured downtime. */
 static void test_a_start_that_fails_is_no_sign_of_life(void **state)
 {
     struct fixture *f = *state;
@@ -499,24 +503,25 @@ static void test_revisions_never_go_back(void **state)
     struct fixture *f = *state;
     open_store(f);
     uint64_t first = store_sqlite.revision(f->store);
-    assert_true(first > UINT64_C(1700000000000000)); /* a new file begins with the clock */
-    assert_true(put(f, "web", "a"));                 /* told of revision 2^60 */
+    assert_true(first > UINT64_C(1700000000000000)); /* A new database starts at the wall-clock time. */
+    assert_true(put(f, "web", "a"));                 /* This write carries revision 2^60. */
     close_store(f);
     open_store(f);
     assert_true(store_sqlite.revision(f->store) > UINT64_C(1) << 60);
-    struct store_op note = {.ticket = ++f->ticket, .kind = STORE_NOTE, .service = "web", .id = "b"}; /* tells of none */
+    /* This operation carries no revision. */
+    struct store_op note = {.ticket = ++f->ticket, .kind = STORE_NOTE, .service = "web", .id = "b"};
     assert_int_equal(store_sqlite.submit(f->store, &note), 0);
     assert_true(outcome(f));
     close_store(f);
     open_store(f);
     assert_true(store_sqlite.revision(f->store) > UINT64_C(1) << 60);
     close_store(f);
-    sql(f, "UPDATE server SET revision = 5"); /* an old backup, put back */
+    sql(f, "UPDATE server SET revision = 5"); /* Simulate restoring an old backup. */
     open_store(f);
     assert_true(store_sqlite.revision(f->store) > first);
 }
 
-/* ── while it runs ── */
+/* ── failures at run time ── */
 
 static void test_the_file_is_moved_away(void **state)
 {
@@ -537,7 +542,7 @@ static void test_the_file_is_moved_away(void **state)
     assert_string_equal(load(f).ids, "a c ");
 }
 
-/* All of a group or nothing, and the next group is none the worse. */
+/* A group commit is atomic, and its failure does not affect the next group. */
 static void test_a_write_that_fails_in_a_group(void **state)
 {
     struct fixture *f = *state;
@@ -553,7 +558,7 @@ static void test_a_write_that_fails_in_a_group(void **state)
     assert_string_equal(load(f).ids, "a d ");
 }
 
-/* In the file, seen from outside. */
+/* Counts the key-value rows in the database file, through a separate connection. */
 static int count_values(const struct fixture *f)
 {
     sqlite3 *db;
@@ -567,7 +572,7 @@ static int count_values(const struct fixture *f)
     return n;
 }
 
-/* A value whose transaction fails is written by the next one, though nobody asks again. */
+/* If its transaction fails, a key-value write is retried automatically with the next transaction. */
 static void test_a_value_in_a_group_that_fails(void **state)
 {
     struct fixture *f = *state;
@@ -582,7 +587,7 @@ static void test_a_value_in_a_group_that_fails(void **state)
     assert_int_equal(count_values(f), 1);
 }
 
-/* Another program has the file locked for longer than we wait. */
+/* Another program holds the write lock for longer than the store's busy timeout. */
 static void test_locked_by_another_program(void **state)
 {
     struct fixture *f = *state;

@@ -1,4 +1,4 @@
-/* The figures of the control thread's turns, on a real loop. */
+/* Tests the iteration metrics of the control thread's event loop, using a real libev loop. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stdio.h>
@@ -18,7 +18,7 @@ struct fixture {
     unsigned ends;
 };
 
-/* The second turn is a long one, the fourth the last. */
+/* Makes the second iteration slow and stops the loop after the fourth. */
 static void on_end(void *arg)
 {
     struct fixture *f = arg;

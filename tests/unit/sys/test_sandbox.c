@@ -1,4 +1,4 @@
-/* The sandbox, entered by children of the test, because nobody leaves it again. */
+/* Tests the seccomp sandbox. Each test runs in a child process, because a process cannot leave the sandbox. */
 #include "config.h" /* _GNU_SOURCE, HAVE_SECCOMP */
 
 #include <setjmp.h>
@@ -57,7 +57,7 @@ static int with_programs(void)
 {
     bool is_run = false;
     if (are_hostile_calls_refused())
-        run_true(&is_run); /* its status is 0, as AS_WANTED */
+        run_true(&is_run); /* On success, /bin/true exits with 0, which equals CHILD_PASSED. */
     return NOT_AS_WANTED;
 }
 
@@ -67,7 +67,7 @@ static int call_ptrace(void)
     return NOT_AS_WANTED;
 }
 
-/* The wait status of a child that does `act` in a sandbox; `log`: what it wrote. */
+/* Runs `act` in a sandboxed child and returns its wait status. `log` receives the child's standard error. */
 static int status_of(struct sandbox_options o, int (*act)(void), char *log, size_t cap)
 {
     int ends[2], status;

@@ -1,5 +1,6 @@
-/* The plan of spilling over: what it does in worlds that a person can compute, and its promise in thousands of random
- * ones: rows are whole, nobody is sent where nothing is served, and no region is loaded beyond the bound. */
+/* Tests the regional spillover plan on hand-computed cases, then checks its invariants on thousands of random ones:
+ * each region's shares sum to SPILL_WHOLE, no traffic goes to a region without healthy instances, and no region's load
+ * exceeds the documented bound. */
 #include "answer/db/spillover.h"
 
 #include <stdarg.h>
@@ -31,7 +32,8 @@ static void all_stay_at_home_down_to_the_threshold(void **state)
 
 static void the_home_share_falls_evenly(void **state)
 {
-    static const uint8_t home[] = {0, 9, 18, 27, 36, 46, 55, 64, 64, 64, 64}; /* of 64, at so many tenths served */
+    /* Local share out of 64 slots, indexed by the number of healthy instances out of 10. */
+    static const uint8_t home[] = {0, 9, 18, 27, 36, 46, 55, 64, 64, 64, 64};
     for (uint64_t healthy = 0; healthy <= 10; healthy++) {
         uint8_t h = home[healthy];
         const struct spill_region regions[] = {{10, healthy, NULL, 0}, {100, 100, NULL, 0}};
@@ -42,7 +44,8 @@ static void the_home_share_falls_evenly(void **state)
 static void near_regions_are_filled_first_and_not_beyond_their_room(void **state)
 {
     static const uint8_t near[] = {2, 1}, near_full[] = {3};
-    /* 100 go to the second region: room for 42 of them. Then 42 to the first, and the rest to whoever has least. */
+    /* Region 0 spills a load of 100. Its fallbacks, regions 2 and 1, have spare capacity for 42 each. The remainder
+     * goes to the least loaded region. */
     const struct spill_region regions[] = {
         {100, 0, near, 2}, {100, 100, NULL, 0}, {100, 100, NULL, 0}, {100, 100, NULL, 0}};
     expect_plan(regions, 4, (const uint8_t[]){0, 28, 27, 9, 0, 64, 0, 0, 0, 0, 64, 0, 0, 0, 0, 64});
@@ -72,7 +75,7 @@ static void without_anybody_all_stay_at_home(void **state)
     expect_plan(regions, 2, (const uint8_t[]){64, 0, 0, 64});
 }
 
-/* ── the promise ── */
+/* ── Invariants on random topologies ── */
 
 struct world {
     size_t n;
@@ -83,7 +86,7 @@ struct world {
 
 static uint64_t random_weight(struct rng *rng)
 {
-    /* all sizes, seldom enormous ones */
+    /* Vary the magnitude: usually up to 12 bits, occasionally up to 40. */
     return rng_u64(rng) >> (64 - 1 - rng_below(rng, rng_below(rng, 8) == 0 ? 40 : 12));
 }
 
@@ -100,7 +103,7 @@ static void make_world(struct world *w, struct rng *rng)
         r->near = w->near[i];
         r->n_near = rng_below(rng, COUNT(w->near[i]) + 1);
         for (size_t k = 0; k < r->n_near; k++)
-            /* itself and repeated ones, too: they do no harm */
+            /* The fallback list may include duplicates and the region itself; both must be harmless. */
             w->near[i][k] = (uint8_t)rng_below(rng, (uint32_t)w->n);
     }
 }
@@ -160,7 +163,7 @@ static void no_region_is_loaded_beyond_the_bound(void **state)
     }
 }
 
-/* ── what is normal ── */
+/* ── Tracking a region's baseline weight ── */
 
 #define MINUTE (60 * 1000)
 #define START  (100 * SPILL_MEMORY_MS)
@@ -170,7 +173,7 @@ static uint64_t expected(const struct spill_memory *m, uint64_t present)
     return spill_expected(m, &(struct spill_region){.expected = present, .healthy = present});
 }
 
-/* There have been `weight` for long enough. */
+/* Returns a history in which `weight` has been stable for long enough to become the baseline. */
 static struct spill_memory remembered(uint64_t weight)
 {
     struct spill_memory m = {0};
@@ -191,7 +194,7 @@ static void what_is_lost_stays_expected_for_an_hour(void **state)
     assert_int_equal(expected(&m, 3), 3);
 }
 
-/* Who comes first after a long outage must not get all clients of the region. */
+/* The first instance to return after a long outage must not receive all of the region's traffic. */
 static void a_region_that_is_gone_is_not_forgotten(void **state)
 {
     const uint64_t day = START + 24 * SPILL_MEMORY_MS;
@@ -206,14 +209,14 @@ static void a_region_that_is_gone_is_not_forgotten(void **state)
     assert_int_equal(expected(&m, 1), 1);
 }
 
-/* All were started anew under other ids: until the old leases end they are there twice. */
+/* All instances restart with new IDs, so the registered weight doubles until the old leases expire. */
 static void a_restart_is_no_loss(void **state)
 {
     struct spill_memory m = remembered(10);
     spill_saw(&m, 20, START + MINUTE);
     spill_saw(&m, 10, START + 2 * MINUTE);
     assert_int_equal(expected(&m, 10), 10);
-    for (unsigned t = 3; t < 20; t++) { /* some always come and go */
+    for (unsigned t = 3; t < 20; t++) { /* Routine churn does not raise the baseline. */
         spill_saw(&m, 10 + t % 3, START + t * MINUTE);
         assert_true(m.normal == 10);
     }
@@ -226,7 +229,8 @@ static void what_is_deregistered_is_not_missed(void **state)
         spill_taken(&m, 1);
     spill_saw(&m, 5, START + MINUTE);
     assert_int_equal(expected(&m, 5), 5);
-    for (unsigned i = 0; i < 10; i++) { /* one after the other, replaced before */
+    /* Rolling update: each instance is deregistered after its replacement has registered. */
+    for (unsigned i = 0; i < 10; i++) {
         spill_saw(&m, 6, START + 2 * MINUTE);
         spill_taken(&m, 1);
     }

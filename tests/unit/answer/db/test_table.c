@@ -1,4 +1,5 @@
-/* The table of names against a plain array: random inserts and removals, names of both kinds, growth, tombstones. */
+/* Tests the name hash table against a plain array: random inserts and removals, static and dynamic names, growth and
+ * tombstones. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stdio.h>
@@ -16,7 +17,8 @@
 static struct table table;
 static struct retire_batch batch;
 static struct answer_node *nodes[NAMES];
-static struct answer_body *const some_body = (struct answer_body *)(uintptr_t)64; /* never looked into */
+/* Placeholder pointer that is never dereferenced. */
+static struct answer_body *const some_body = (struct answer_body *)(uintptr_t)64;
 
 static struct dns_name name_of(unsigned i)
 {
@@ -27,7 +29,7 @@ static struct dns_name name_of(unsigned i)
     return n;
 }
 
-/* A poor hash on purpose: many names share slots, some a whole hash. */
+/* A deliberately weak hash: many names map to the same slot, and some have identical hash values. */
 static uint64_t poor_hash(unsigned i)
 {
     return (uint64_t)(i % 7) << 58 | (uint64_t)(i % 3) << 40 | i / 2 % 500;
@@ -94,7 +96,8 @@ static void test_against_an_array(void **state)
     retire_now(&batch);
 }
 
-/* Static names compare exactly, dynamic ones loosely below their domain; data wins over an empty non-terminal. */
+/* Static names match exactly. Dynamic names treat '_' and '-' as equal in the labels below their domain. A name with
+ * records takes precedence over an empty non-terminal. */
 static void test_two_kinds(void **state)
 {
     struct dns_name name, other;
@@ -102,7 +105,7 @@ static void test_two_kinds(void **state)
     assert_int_equal(dns_name_parse("a_b.my_zone", &other, NULL), 0);
     table_init(&table);
     struct answer_node *is_static = node_new(&other, 9, 0);
-    atomic_store(&is_static->body, NULL); /* an empty non-terminal */
+    atomic_store(&is_static->body, NULL); /* Make the node an empty non-terminal. */
     assert_int_equal(table_insert(&table, is_static, &batch), 0);
     assert_ptr_equal(find(&other, 9), is_static);
     assert_null(find(&name, 9));
@@ -111,7 +114,7 @@ static void test_two_kinds(void **state)
     assert_ptr_equal(find(&other, 9), dynamic);
     assert_ptr_equal(find(&name, 9), dynamic);
     assert_int_equal(dns_name_parse("a-b.my-zone", &other, NULL), 0);
-    assert_null(find(&other, 9)); /* another domain */
+    assert_null(find(&other, 9)); /* '_' and '-' are distinct in the domain part. */
     assert_ptr_equal(table_get(&table, 9, &name, 4), dynamic);
     assert_null(table_get(&table, 9, &name, 0));
     size_t count = 0;
@@ -120,7 +123,8 @@ static void test_two_kinds(void **state)
     retire_now(&batch);
 }
 
-/* As many names as `table` has fit without another growth, which would retire slots. */
+/* After table_reserve(), inserting as many names as the original table has must not trigger a resize. A resize would
+ * put the old slot array in `batch`. */
 static void test_reserve(void **state)
 {
     memset(nodes, 0, sizeof(nodes));

@@ -1,4 +1,5 @@
-/* Slots: exact where they can be, proportional where they cannot, nobody starved, evenly spread. */
+/* Tests the weighted round-robin schedule. Slot counts are exact for small weights and proportional for large ones,
+ * every member gets a slot, and each member's slots are evenly spaced. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stdlib.h>
@@ -44,7 +45,7 @@ static void test_large_weights_are_apportioned(void **state)
     assert_int_equal(schedule_init(&s, (uint32_t[]){65535, 32768, 1}, 3), 0);
     assert_int_equal(s.n, SCHEDULE_SLOTS);
     count(&s);
-    assert_int_equal(counts[2], 1); /* its share is less than a slot */
+    assert_int_equal(counts[2], 1); /* A share below one slot is rounded up. */
     assert_true(counts[0] >= 2729 && counts[0] <= 2731);
     assert_int_equal(counts[0] + counts[1] + counts[2], SCHEDULE_SLOTS);
     schedule_fini(&s);
@@ -68,7 +69,7 @@ static void test_many_members_all_get_slots(void **state)
     schedule_fini(&s);
 }
 
-/* In any stretch of the cycle a member has its share, give or take two. */
+/* In every window of the cycle, each member's slot count is within two of its weighted share. */
 static void test_slots_are_spread(void **state)
 {
     static const uint32_t weights[] = {50, 20, 20, 5, 3, 1, 1};

@@ -1,4 +1,4 @@
-/* What the C library makes of nsswitch.conf, as far as `rollcall doctor` tells. */
+/* Tests how `rollcall doctor` predicts the C library's host lookup from nsswitch.conf. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -49,7 +49,7 @@ static void who_decides(void **state)
 static void the_name_and_systemd_resolved_matter(void **state)
 {
     struct hosts_question q = web;
-    q.name = "web.local"; /* two labels: the neighbours' even for the minimal module */
+    q.name = "web.local"; /* Even mdns_minimal handles a .local name with only two labels. */
     assert_int_equal(find("hosts: mdns_minimal [NOTFOUND=return] dns\n", &q).end, HOSTS_STOPPED);
     q.name = "web.service.internal";
     assert_int_equal(find("hosts: mdns [NOTFOUND=return] dns\n", &q).end, HOSTS_DNS);

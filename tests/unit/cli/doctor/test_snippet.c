@@ -1,4 +1,4 @@
-/* The files of contrib/resolver with another domain and another address in them. */
+/* Tests substituting a domain, address and port into the sample files in contrib/resolver. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -32,7 +32,7 @@ static void the_port_is_written_as_each_program_wants_it(void **state)
                         "~svc.internal fd00::53 [fd00::53]:53 fd00::53@53 fd00::53#53 fd00::53 port 53;");
 }
 
-/* None keeps the values of the sample, and each says where it goes. */
+/* No sample value remains after substitution, and every snippet names the path where it should be installed. */
 static void every_file_can_be_filled(void **state)
 {
     struct buf names, text;

@@ -1,4 +1,4 @@
-/* What LIST says of an instance, as a description; and what a server that is none of ours could say. */
+/* Tests parsing LIST replies into instance specs, including malicious replies from an untrusted server. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -69,7 +69,8 @@ static void all_that_an_instance_may_have(void **state)
     description_unref(i.desc);
 }
 
-/* Whoever imports it elsewhere would else make it the instance's own. */
+/* A check inherited from the service is not exported, because importing it would turn it into an instance-level
+ * check. */
 static void a_check_of_the_service_is_not_the_instances(void **state)
 {
     struct catalog_instance i;

@@ -1,4 +1,4 @@
-/* Export without memory: a file is whole, or says that it is not, and nothing leaks. */
+/* Tests export under allocation failures: the output is either complete or flagged as failed, and no memory leaks. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -24,7 +24,7 @@ static const struct description_input in = {.id = "a",
                                             .n_ports = 1};
 static const struct description_limits limits = {8, 8, 8, 8, 4096};
 
-/* True: the text is whole. */
+/* Renders the service into `out`. Returns true if the output is complete. */
 static bool write(const struct format *format, const struct catalog_service *s, struct buf *out)
 {
     const struct format_options o = {.domain = "d", .ns = "n", .ttl_s = 1};

@@ -1,4 +1,4 @@
-/* A file is replaced as a whole, by another text only, and stays what it was otherwise. */
+/* Tests that an output file is replaced atomically, and only when its contents change. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -29,7 +29,7 @@ static int teardown(void **state)
 {
     (void)unlink(path);
     (void)unlink(other);
-    assert_int_equal(rmdir(folder), 0); /* nothing is left behind */
+    assert_int_equal(rmdir(folder), 0); /* Fails if a temporary file was left behind. */
     return 0;
 }
 
@@ -91,7 +91,7 @@ static void the_owner_stays(void **state)
 {
     struct stat st;
     if (geteuid() != 0)
-        skip(); /* nobody else can give a file away */
+        skip(); /* Only root can change a file's owner. */
     assert_true(put(path, "one\n", NULL));
     assert_int_equal(chown(path, 12, 34), 0);
     assert_true(put(path, "two\n", NULL));
@@ -155,7 +155,8 @@ static void a_stamp_grows_and_is_no_reason_to_write(void **state)
     assert_file(path, "a       1000 b 1\n");
     assert_true(put(path, "a            b 2\n", &stamp));
     assert_file(path, "a       2000 b 2\n");
-    assert_true(put(path, "a            b 3\n", &stamp)); /* within the same second */
+    /* Same timestamp as the last write, so the serial number is incremented. */
+    assert_true(put(path, "a            b 3\n", &stamp));
     assert_file(path, "a       2001 b 3\n");
 }
 
